@@ -269,8 +269,7 @@ pub fn cell(array: &dyn Array, row: usize, ty: SqlType) -> Result<Datum, RowErro
     }
     Ok(match array.data_type() {
         DataType::Decimal256(_, scale) => {
-            let unscaled = num_bigint::BigInt::from_signed_bytes_le(&array.as_primitive::<Decimal256Type>().value(row).to_le_bytes());
-            Datum::Numeric(Numeric::finite(bigdecimal::BigDecimal::new(unscaled, i64::from(*scale))))
+            Datum::Numeric(Numeric::from_wide_unscaled(array.as_primitive::<Decimal256Type>().value(row), *scale))
         }
         _ => return Err(RowError::WrongType(ty)),
     })

@@ -49,14 +49,28 @@ impl Numeric {
         if value.fractional_digit_count() < 0 { Self::Finite(value.with_scale(0)) } else { Self::Finite(value) }
     }
 
+    /// NaN in a Decimal128: it has more digits than any number there, and is greater than all, as in PostgreSQL. In a Decimal256 it is the largest too.
+    pub const UNSCALED_NAN: i128 = i128::MAX;
+
+    /// `unscaled × 10^-scale`, as Decimal256 carries it.
+    pub fn from_wide_unscaled(unscaled: arrow::datatypes::i256, scale: i8) -> Self {
+        if unscaled == arrow::datatypes::i256::MAX {
+            return Self::NaN;
+        }
+        Self::finite(BigDecimal::new(BigInt::from_signed_bytes_le(&unscaled.to_le_bytes()), i64::from(scale)))
+    }
+
     /// `unscaled × 10^-scale`, as Decimal128 carries it.
     pub fn from_unscaled(unscaled: i128, scale: i8) -> Self {
+        if unscaled == Self::UNSCALED_NAN {
+            return Self::NaN;
+        }
         Self::finite(BigDecimal::new(BigInt::from(unscaled), i64::from(scale)))
     }
 
     /// The value as `unscaled × 10^-scale` when it fits without losing a digit.
     pub fn to_unscaled(&self, scale: i8) -> Option<i128> {
-        let Self::Finite(value) = self else { return None };
+        let Self::Finite(value) = self else { return matches!(self, Self::NaN).then_some(Self::UNSCALED_NAN) };
         let (digits, from) = value.as_bigint_and_exponent();
         let to = i64::from(scale);
         let scaled = match u32::try_from((to - from).unsigned_abs()).ok()? {
@@ -70,7 +84,7 @@ impl Numeric {
                 digits / divisor
             }
         };
-        i128::try_from(scaled).ok()
+        i128::try_from(scaled).ok().filter(|unscaled| *unscaled != Self::UNSCALED_NAN)
     }
 
     /// Digits after the point that are printed; 0 for the special values.

@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | an enum | Int64 | see [`crate::enums`] |
 //! | bool, int2/4/8, float4/8 | Boolean, Int16/32/64, Float32/64 | |
-//! | numeric(p,s), p <= 38, 0 <= s <= p | Decimal128(p, s) | cannot hold NaN or infinity |
+//! | numeric(p,s), p <= 38, 0 <= s <= p | Decimal128(p, s) | NaN is the largest value, [`crate::numeric::Numeric::UNSCALED_NAN`] |
 //! | numeric, any other | Binary | [`crate::numeric::Numeric::to_sortable`]: byte order is numeric order |
 //! | text, varchar, bpchar, name, "char", json, jsonb, jsonpath, unknown | Utf8 | bpchar is blank-padded; jsonb and jsonpath are canonical text |
 //! | bytea | Binary | |

@@ -382,7 +382,7 @@ pub(crate) fn split_name(name: &ObjectName) -> Result<(Option<String>, String), 
 
 /// An identifier as PostgreSQL folds it.
 fn folded(ident: &Ident) -> String {
-    if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() }
+    if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_ascii_lowercase() }
 }
 
 fn missing_relation(name: &ObjectName) -> Report {

@@ -122,30 +122,17 @@ fn wrong(sqlstate: SqlState, message: String) -> FunctionError {
 }
 
 pub(crate) fn resolve(cx: &ExprContext<'_>, mut call: AggregateCall) -> Result<Resolved> {
-    let ordered_set = table::is_ordered_set(&call.name);
     if call.star && !call.within_group {
         if call.name != "count" {
             return Err(FunctionError::UndefinedFunction(format!("{}()", call.name)));
         }
         return Ok(count(vec![lit(1_i64)], false));
     }
-    if ordered_set != call.within_group {
-        return Err(if ordered_set {
-            let types: Vec<SqlType> = call.args.iter().map(|a| a.ty).collect();
-            if matches!(select(cx.casts(), table::named(&call.name), &types), Selection::Nothing) {
-                return Err(undefined(&call.name, &call.args));
-            }
-            wrong(SqlState::WRONG_OBJECT_TYPE, format!("WITHIN GROUP is required for ordered-set aggregate {}", call.name))
-        } else {
-            let message = format!("{} is not an ordered-set aggregate, so it cannot have WITHIN GROUP", call.name);
-            wrong(SqlState::WRONG_OBJECT_TYPE, message)
-        });
-    }
-    if ordered_set {
+    if call.within_group {
         if call.distinct {
-            return Err(wrong(SqlState::FEATURE_NOT_SUPPORTED, "cannot use DISTINCT with WITHIN GROUP".into()));
+            return Err(wrong(SqlState::SYNTAX_ERROR, "cannot use DISTINCT with WITHIN GROUP".into()));
         }
-        call.args.extend(call.order_by.iter().map(|key| crate::keys::without_key(key.expr.clone())));
+        call.args.extend(call.order_by.iter().map(SortKey::value));
     }
     let types: Vec<SqlType> = call.args.iter().map(|a| a.ty).collect();
     let candidate = match select(cx.casts(), table::named(&call.name), &types) {
@@ -153,6 +140,13 @@ pub(crate) fn resolve(cx: &ExprContext<'_>, mut call: AggregateCall) -> Result<R
         Selection::Nothing => return Err(undefined(&call.name, &call.args)),
         Selection::Ambiguous => return Err(FunctionError::AmbiguousFunction(format!("{}({})", call.name, type_list(&call.args)))),
     };
+    if table::is_ordered_set(&call.name) != call.within_group {
+        let message = match call.within_group {
+            true => format!("{} is not an ordered-set aggregate, so it cannot have WITHIN GROUP", call.name),
+            false => format!("WITHIN GROUP is required for ordered-set aggregate {}", call.name),
+        };
+        return Err(wrong(SqlState::WRONG_OBJECT_TYPE, message));
+    }
     let (args, result) = crate::resolution::cast_arguments(cx, &candidate, call.args.clone())?;
     let definition = candidate.definition;
     let collation = crate::collation::of_call(if matches!(&*call.name, "min" | "max") { "<" } else { &call.name }, &args)?;
@@ -174,9 +168,6 @@ pub(crate) fn resolve(cx: &ExprContext<'_>, mut call: AggregateCall) -> Result<R
         Implementation::Rows(kind) => {
             let mut order = if kind.ordered { call.order_by } else { Vec::new() };
             let distinct = call.distinct && kind.counts_duplicates;
-            if ordered_set && collation.rules().is_some() {
-                return Err(FunctionError::Unsupported(format!("{} over texts in the order of a locale", call.name)));
-            }
             if distinct && order.is_empty() && (kind.document.is_some() || collation.rules().is_some()) {
                 // In the order of the values, not of what is made of them.
                 order.extend(given.into_iter().map(|expr| SortKey { expr, descending: false, nulls_first: false }));

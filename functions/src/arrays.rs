@@ -277,11 +277,6 @@ fn assign_slice(args: &Args<'_>) -> Result<Datum, ValueError> {
     array::assign_slice(&array, &bounds_of(args, 2)?, args.array(1)?).map(Datum::Array)
 }
 
-/// Whether [`any_all`] knows an operator.
-pub fn is_element_operator(op: &str) -> bool {
-    ELEMENT_OPERATORS.contains(&op)
-}
-
 /// `left op ANY (array)`, or `ALL`.
 pub fn any_all(cx: &ExprContext<'_>, left: TypedExpr, op: &str, array: TypedExpr, all: bool) -> Result<TypedExpr> {
     let op = if op == "!=" { "<>" } else { op };

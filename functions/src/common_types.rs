@@ -1,7 +1,6 @@
 //! The type that several expressions have in common: legs of UNION, branches of CASE, elements of ARRAY.
 
 use common::types::{Scalar, SqlType};
-use datafusion::logical_expr::Expr;
 
 use crate::casts::coerce;
 use crate::context::{CastContext, ExprContext};
@@ -85,9 +84,9 @@ pub(crate) fn one_form(exprs: Vec<TypedExpr>) -> Vec<TypedExpr> {
     if !exprs.iter().any(|e| e.ty.scalar == Scalar::Numeric && !e.ty.is_array) {
         return exprs;
     }
-    // Constants keep their own digits behind the point.
-    let are_constants = exprs.iter().all(|e| matches!(e.expr, Expr::Literal(..)));
-    match crate::decimals::common_form(&exprs).filter(|_| !are_constants) {
+    // Each keeps its own digits behind the point.
+    let scales = || exprs.iter().filter_map(|e| crate::decimals::as_decimal(e)?.decimal).map(|form| form.scale);
+    match crate::decimals::common_form(&exprs).filter(|form| scales().all(|scale| scale == form.scale)) {
         Some(form) => exprs.into_iter().map(|e| crate::decimals::in_form(e, form)).collect(),
         None => exprs.into_iter().map(crate::casts::canonical).collect(),
     }

@@ -14,14 +14,14 @@ use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
 
 use crate::collation::{common_collation, extreme_key, text_of};
 use crate::common_types::unify;
-use crate::context::ExprContext;
+use crate::context::{CastContext, ExprContext};
 use crate::definition::{Call, Definition, columns_typed};
 use crate::error::{FunctionError, Result, raise, raise_row};
 use crate::keys::write_key;
 use crate::literals::{constant, null};
 use crate::registry::{call_hidden, named};
 use crate::resolution::{Selection, cast_arguments, select_operator};
-use crate::resolve::binary_operator;
+use crate::resolve::{Subscript, array_constructor, binary_operator, call, cast, literal, subscript};
 use crate::typed_expr::TypedExpr;
 
 pub(crate) fn definitions() -> Vec<Definition> {
@@ -79,6 +79,12 @@ fn nullif(cx: &ExprContext<'_>, left: &TypedExpr, right: &TypedExpr) -> Result<T
         Selection::Found(candidate) => cast_arguments(cx, &candidate, vec![left.clone(), right.clone()])?.0.swap_remove(0),
         Selection::Nothing | Selection::Ambiguous => left.clone(),
     };
+    if left.expr.is_volatile() && !left.ty.is_array {
+        // Computed once: what is left of it when the other value is taken away.
+        let rest = call(cx, "array_remove", vec![array_constructor(cx, vec![left.clone()])?, right.clone()], false)?;
+        let first = subscript(cx, rest, vec![Subscript::Index(literal(&Datum::Int4(1), Scalar::Int4.into()))])?;
+        return cast(cx, first, left.ty, CastContext::Explicit);
+    }
     let none = match left.decimal {
         Some(form) => Expr::Literal(ScalarValue::try_from(&form.arrow()).unwrap_or(ScalarValue::Null), None),
         None => null(left.ty).expr,

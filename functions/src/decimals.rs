@@ -1,17 +1,12 @@
 //! Numerics that travel as Arrow decimals, and the arithmetic of numerics in either form.
 //!
-//! The sum, difference, product or remainder of two decimals is a decimal as long as the digits that its type needs fit: then Arrow
-//! computes it, exactly and without overflow. Everything else goes through single values.
-
-use std::sync::Arc;
+//! The sum, difference, product or remainder of two decimals is a decimal as long as the digits that its type needs fit: then it is
+//! computed of the unscaled integers, which cannot overflow; NaN is the largest of these ([`Numeric::UNSCALED_NAN`]). Everything else goes through single values.
 
 use common::datum::Datum;
 use common::numeric::Numeric;
 use common::types::{Scalar, SqlType};
-use datafusion::arrow::array::{Array, ArrayRef, AsArray};
-use datafusion::arrow::compute::kernels::numeric;
-use datafusion::arrow::datatypes::{DataType, Decimal128Type, Decimal256Type};
-use datafusion::arrow::error::ArrowError;
+use datafusion::arrow::datatypes::{ArrowNativeTypeOp, DataType, Decimal128Type, Decimal256Type, DecimalType, i256};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::expr::Cast;
@@ -19,12 +14,15 @@ use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
 
 use crate::casts::{canonical, constant_of};
 use crate::definition::{Args, Build, Call, Definition, build, columns_typed, row};
-use crate::error::{Result, internal, raise_arrow};
+use crate::error::{Result, internal};
 use crate::literals::{constant, decimal_constant, is_null_literal};
+use crate::primitive_columns;
 use crate::registry::call_hidden;
 use crate::typed_expr::{DECIMAL128_DIGITS, DecimalForm, TypedExpr};
 use types::decimal;
 use types::error::ValueError;
+
+const WIDEN: &str = "decimal_widen(numeric,numeric) numeric";
 
 pub(crate) fn definitions() -> Vec<Definition> {
     vec![
@@ -36,18 +34,16 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("/(numeric,numeric) numeric", |a| two(a, decimal::div)),
         build("-(numeric) numeric", negated),
         build("+(numeric) numeric", |_, mut args| args.pop().ok_or_else(|| crate::error::FunctionError::Internal("no operand".into()))),
-        columns_typed("decimal_add(numeric,numeric) numeric", |_, a| arrow_binary(a, numeric::add), |t| result_type(t, Op::Add)).hidden(),
-        columns_typed("decimal_subtract(numeric,numeric) numeric", |_, a| arrow_binary(a, numeric::sub), |t| result_type(t, Op::Subtract))
+        columns_typed("decimal_add(numeric,numeric) numeric", |_, a| on_columns(a, Op::Add), |t| result_type(t, Op::Add)).hidden(),
+        columns_typed("decimal_subtract(numeric,numeric) numeric", |_, a| on_columns(a, Op::Subtract), |t| result_type(t, Op::Subtract))
             .hidden(),
-        columns_typed("decimal_multiply(numeric,numeric) numeric", |_, a| arrow_binary(a, numeric::mul), |t| result_type(t, Op::Multiply))
+        columns_typed("decimal_multiply(numeric,numeric) numeric", |_, a| on_columns(a, Op::Multiply), |t| result_type(t, Op::Multiply))
             .hidden(),
-        columns_typed(
-            "decimal_remainder(numeric,numeric) numeric",
-            |_, a| arrow_binary(a, numeric::rem),
-            |t| result_type(t, Op::Remainder),
-        )
-        .hidden(),
-        columns_typed("decimal_negate(numeric) numeric", arrow_negate, |t| t.first().cloned().unwrap_or(DataType::Binary)).hidden(),
+        columns_typed("decimal_remainder(numeric,numeric) numeric", |_, a| on_columns(a, Op::Remainder), |t| result_type(t, Op::Remainder))
+            .hidden(),
+        // The sum with a zero of the form that is wanted.
+        columns_typed(WIDEN, |_, a| on_columns(a, Op::Add), |t| t.last().cloned().unwrap_or(DataType::Binary)).hidden(),
+        columns_typed("decimal_negate(numeric) numeric", negate, |t| t.first().cloned().unwrap_or(DataType::Binary)).hidden(),
         row("exact_add(numeric,numeric) numeric", |a| two(a, decimal::add)).hidden(),
         row("exact_subtract(numeric,numeric) numeric", |a| two(a, decimal::sub)).hidden(),
         row("exact_multiply(numeric,numeric) numeric", |a| two(a, decimal::mul)).hidden(),
@@ -123,9 +119,7 @@ fn binary(build: &Build<'_>, args: Vec<TypedExpr>, op: Op) -> Result<TypedExpr> 
             Op::Multiply => "decimal_multiply(numeric,numeric) numeric",
             Op::Remainder => "decimal_remainder(numeric,numeric) numeric",
         };
-        let wide = form.precision > DECIMAL128_DIGITS;
-        let operands = vec![widened(a.expr, form_a, wide), widened(b.expr, form_b, wide)];
-        return Ok(TypedExpr::decimal(call_hidden(key, vec![numeric; 2], numeric, operands), form));
+        return Ok(TypedExpr::decimal(call_hidden(key, vec![numeric; 2], numeric, vec![a.expr, b.expr]), form));
     }
     let key = match op {
         Op::Add => "exact_add(numeric,numeric) numeric",
@@ -137,12 +131,14 @@ fn binary(build: &Build<'_>, args: Vec<TypedExpr>, op: Op) -> Result<TypedExpr> 
     Ok(TypedExpr::new(call_hidden(key, vec![numeric; 2], numeric, operands), numeric))
 }
 
-/// Both operands of Arrow's kernels have the same width.
-fn widened(expr: Expr, form: DecimalForm, wide: bool) -> Expr {
-    if wide && form.precision <= DECIMAL128_DIGITS {
-        return Expr::Cast(Cast::new(Box::new(expr), DataType::Decimal256(form.precision, form.scale)));
+/// A decimal in a form of more digits.
+fn widened(expr: Expr, form: DecimalForm) -> Expr {
+    // What was an integer is no NaN, and the planner sees through Arrow's casts.
+    if matches!(expr, Expr::Cast(_)) {
+        return Expr::Cast(Cast::new(Box::new(expr), form.arrow()));
     }
-    expr
+    let zero = Expr::Literal(ScalarValue::new_zero(&form.arrow()).unwrap_or(ScalarValue::Null), None);
+    call_hidden(WIDEN, vec![Scalar::Numeric.into(); 2], Scalar::Numeric.into(), vec![expr, zero])
 }
 
 fn negated(_: &Build<'_>, mut args: Vec<TypedExpr>) -> Result<TypedExpr> {
@@ -181,9 +177,7 @@ pub(crate) fn in_form(expr: TypedExpr, form: DecimalForm) -> TypedExpr {
     }
     match as_decimal(&expr) {
         Some(decimal) if decimal.decimal == Some(form) => TypedExpr { ty, ..decimal },
-        Some(decimal) => {
-            TypedExpr { expr: Expr::Cast(Cast::new(Box::new(decimal.expr), form.arrow())), ty, decimal: Some(form), ..decimal }
-        }
+        Some(decimal) => TypedExpr { expr: widened(decimal.expr, form), ty, decimal: Some(form), ..decimal },
         None => expr,
     }
 }
@@ -209,35 +203,49 @@ fn in_bytes(expr: TypedExpr) -> TypedExpr {
     canonical(TypedExpr { ty: Scalar::Numeric.into(), ..expr })
 }
 
-type Kernel = fn(&dyn arrow::array::Datum, &dyn arrow::array::Datum) -> Result<ArrayRef, ArrowError>;
+/// A value of a Decimal128 as one of a Decimal256.
+pub(crate) fn wide(unscaled: i128) -> i256 {
+    if unscaled == Numeric::UNSCALED_NAN { i256::MAX } else { i256::from_i128(unscaled) }
+}
 
-fn arrow_binary(args: &ScalarFunctionArgs, kernel: Kernel) -> DataFusionResult<ColumnarValue> {
-    let target = args.return_field.data_type();
-    let result = crate::operators_arithmetic::on_columns(args, kernel, "numeric")?;
-    match result {
-        ColumnarValue::Array(array) => Ok(ColumnarValue::Array(relabelled(&array, target)?)),
-        ColumnarValue::Scalar(scalar) => {
-            let array = relabelled(&scalar.to_array()?, target)?;
-            Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&array, 0)?))
+fn on_columns(args: &ScalarFunctionArgs, op: Op) -> DataFusionResult<ColumnarValue> {
+    if let DataType::Decimal128(..) = args.return_type() {
+        return unscaled::<Decimal128Type>(args, op, 10);
+    }
+    let widen = |arg: &ColumnarValue| match arg.data_type() {
+        DataType::Decimal128(precision, scale) => {
+            primitive_columns::unary::<Decimal128Type, Decimal256Type>(arg, DataType::Decimal256(precision, scale), |value| Ok(wide(value)))
         }
+        _ => Ok(arg.clone()),
+    };
+    let args = ScalarFunctionArgs { args: args.args.iter().map(widen).collect::<DataFusionResult<_>>()?, ..args.clone() };
+    unscaled::<Decimal256Type>(&args, op, i256::from_i128(10))
+}
+
+/// The operation on operands of the result's width.
+fn unscaled<T: DecimalType>(args: &ScalarFunctionArgs, op: Op, ten: T::Native) -> DataFusionResult<ColumnarValue> {
+    let scale = |ty: &DataType| form_of(ty).map_or(0, |form| form.scale);
+    let [left, right] = args.args.as_slice() else { return Err(internal("an operator has two operands")) };
+    let [left, right] = [left, right].map(|arg| ten.pow_wrapping(scale(args.return_type()).abs_diff(scale(&arg.data_type())).into()));
+    match op {
+        Op::Add => unless_nan::<T>(args, |a, b| Ok(a.mul_wrapping(left).add_wrapping(b.mul_wrapping(right)))),
+        Op::Subtract => unless_nan::<T>(args, |a, b| Ok(a.mul_wrapping(left).sub_wrapping(b.mul_wrapping(right)))),
+        Op::Multiply => unless_nan::<T>(args, |a, b| Ok(a.mul_wrapping(b))),
+        Op::Remainder => unless_nan::<T>(args, |a, b| {
+            a.mul_wrapping(left).mod_checked(b.mul_wrapping(right)).map_err(|_| ValueError::division_by_zero())
+        }),
     }
 }
 
-/// The same unscaled values under the precision that the type says.
-fn relabelled(array: &ArrayRef, target: &DataType) -> DataFusionResult<ArrayRef> {
-    Ok(match (array.data_type(), target) {
-        (from, to) if from == to => Arc::clone(array),
-        (DataType::Decimal128(_, a), DataType::Decimal128(p, b)) if a == b => {
-            Arc::new(array.as_primitive::<Decimal128Type>().clone().with_precision_and_scale(*p, *b)?)
-        }
-        (DataType::Decimal256(_, a), DataType::Decimal256(p, b)) if a == b => {
-            Arc::new(array.as_primitive::<Decimal256Type>().clone().with_precision_and_scale(*p, *b)?)
-        }
-        (from, to) => return Err(internal(format!("decimal arithmetic gave {from} instead of {to}"))),
-    })
+fn unless_nan<T: DecimalType>(
+    args: &ScalarFunctionArgs,
+    op: impl Fn(T::Native, T::Native) -> Result<T::Native, ValueError>,
+) -> DataFusionResult<ColumnarValue> {
+    let nan = T::Native::MAX_TOTAL_ORDER;
+    primitive_columns::binary::<T, T, T>(args, args.return_type().clone(), |a, b| if a == nan || b == nan { Ok(nan) } else { op(a, b) })
 }
 
-fn arrow_negate(_: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
-    let operand = args.args.first().ok_or_else(|| internal("negation has one operand"))?;
-    crate::casts::kernel::on_array(operand, |array| numeric::neg(array).map_err(|e| raise_arrow(e, "numeric")))
+fn negate(_: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
+    let zero = ColumnarValue::Scalar(ScalarValue::new_zero(args.return_type())?);
+    on_columns(&ScalarFunctionArgs { args: [&[zero], args.args.as_slice()].concat(), ..args.clone() }, Op::Subtract)
 }

@@ -156,9 +156,10 @@ fn is_float_key(expr: &Expr) -> bool {
 pub(crate) fn without_key(key: TypedExpr) -> TypedExpr {
     if let Expr::ScalarFunction(call) = &key.expr
         && let Some(function) = call.func.inner().downcast_ref::<LiftedFunction>()
-        && let (true, [ty], [arg]) = (function.is_key(), function.arg_types(), call.args.as_slice())
+        && let (true, [ty, ..], [arg, ..]) =
+            (function.is_key() || function.is("collation_class"), function.arg_types(), call.args.as_slice())
     {
-        return TypedExpr::new(arg.clone(), *ty);
+        return without_key(TypedExpr::new(arg.clone(), *ty));
     }
     key
 }

@@ -6,6 +6,7 @@
 //! - `resolve`: PostgreSQL's rules (operators, functions, casts, common types) over the definition tables.
 //! - `definition`: one definition of a function serves rows and columns: a scalar Rust function with its SQL signature.
 //! - [`domains`]: what casts to domains check.
+//! - [`effects`]: which expressions may fail, or do more than compute.
 //! - [`routines`]: functions that users made.
 //! - one file for each family: `arithmetic`, `comparison`, `strings`, `datetime_functions`, `aggregates`, …
 //! - [`collation`]: which collation an expression has, and what that changes.
@@ -24,6 +25,7 @@ pub mod context;
 mod decimals;
 mod definition;
 pub mod domains;
+pub mod effects;
 pub mod error;
 mod keys;
 mod library;

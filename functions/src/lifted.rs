@@ -159,7 +159,7 @@ impl LiftedFunction {
 
     /// Whether this makes keys for comparisons.
     pub(crate) fn is_key(&self) -> bool {
-        self.definition.hidden && self.definition.name.ends_with("_key")
+        self.definition.hidden && self.definition.name.ends_with("_key") && !self.is("text_of_key")
     }
 
     fn lift(&self, body: crate::definition::RowFn, call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {

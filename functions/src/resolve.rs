@@ -4,7 +4,7 @@ use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::Expr;
 
 pub use crate::aggregates::{AggregateCall, SortKey, aggregate, is_aggregate, takes as aggregate_takes};
-pub use crate::arrays::{Subscript, any_all, array_constructor, assign_subscript, in_list, is_element_operator, subscript};
+pub use crate::arrays::{Subscript, any_all, array_constructor, assign_subscript, in_list, subscript};
 pub use crate::casts::paths::is_registered;
 pub use crate::casts::values::{object_by_name, object_text};
 pub use crate::casts::{assignment_cast, cast};
@@ -17,7 +17,7 @@ pub use crate::literals::{
     constant, is_open_parameter, leave_open, literal, parameter, refreshed, scalar_value, settle_unknown, unknown_literal,
 };
 pub use crate::named_arguments::arrange as arrange_named_arguments;
-pub use crate::set_returning::{SetReturning, is_set_returning, ordinality, set_returning};
+pub use crate::set_returning::{SetReturning, is_set_returning, ordinality, set_of_one, set_returning};
 pub use crate::windows::{Exclusion, FrameEnd, FrameUnits, SoughtFrame, WindowCall, is_window, window};
 
 use crate::casts::{coerce, paths};

@@ -40,6 +40,8 @@ pub struct SetReturning {
 /// The functions are definitions under this prefix, so that they are no scalar functions.
 pub(crate) const PREFIX: &str = "set_of_";
 
+const SET_OF_ONE: &str = "set_of_one(any) any";
+
 pub(crate) fn definitions() -> Vec<Definition> {
     vec![
         row("set_of_generate_series(int4,int4) int4[]", |a| integers(a, i64::from(a.int4(0)?), i64::from(a.int4(1)?), 1)),
@@ -51,6 +53,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("set_of_generate_series(timestamp,timestamp,interval) timestamp[]", timestamps),
         row("set_of_generate_series(timestamptz,timestamptz,interval) timestamptz[]", timestamps).stable(),
         row("set_of_unnest(anyarray) anyarray", |a| Ok(Datum::Array(a.array(0)?.iter().cloned().collect()))),
+        row(SET_OF_ONE, |a| Ok(Datum::Array(vec![a.value(0).clone()].into()))).nullable().hidden(),
         columns_typed("numbers_of(variadic any) int8[]", numbers_of, |_| SqlType::from(Scalar::Int8).arrow_list()).nullable().hidden(),
     ]
 }
@@ -136,6 +139,12 @@ pub fn set_returning(cx: &ExprContext<'_>, name: &str, args: Vec<TypedExpr>) -> 
     }
 }
 
+/// The set of one value, for a function that stands beside sets.
+pub fn set_of_one(value: TypedExpr) -> SetReturning {
+    let list = TypedExpr::new(registry::call_hidden(SET_OF_ONE, vec![value.ty], value.ty, vec![value.expr]), value.ty);
+    SetReturning { expr: list.collated(value.collation), columns: vec![(String::new(), value.ty)], of_records: false, as_row: None }
+}
+
 /// The numbers of the rows that sets beside each other have: WITH ORDINALITY.
 pub fn ordinality(sets: &[SetReturning]) -> SetReturning {
     let ty = SqlType::array_of(Scalar::Int8.into());
@@ -169,7 +178,7 @@ fn numbers_of(_: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<Colum
 /// The type of a row of a set whose function's result is `result`. Where the rows are arrays, that is `result` itself, as no type is an array
 /// of arrays.
 pub(crate) fn row_type(name: &str, result: SqlType) -> SqlType {
-    if name == "regexp_matches" { result } else { result.element() }
+    if matches!(name, "regexp_matches" | "one") { result } else { result.element() }
 }
 
 /// The name of the only column, where it is not the function's.

@@ -194,7 +194,7 @@ impl<'a> Parser<'a> {
     /// The name that a token is, as it counts.
     fn name_of(&self, token: Token) -> Option<String> {
         match token.kind {
-            Kind::Word => Some(self.text_of(token).to_lowercase()),
+            Kind::Word => Some(self.text_of(token).to_ascii_lowercase()),
             Kind::Quoted => {
                 let text = self.text_of(token);
                 Some(text[1..text.len() - 1].replace("\"\"", "\""))

@@ -67,6 +67,11 @@ impl Apply {
         Ok(Self { input, dependent, kind, guard: None, name, is_sealed: false, schema })
     }
 
+    /// The apply that a plan ends with.
+    pub(crate) fn of(plan: &LogicalPlan) -> Option<&Self> {
+        if let LogicalPlan::Extension(extension) = plan { extension.node.as_any().downcast_ref() } else { None }
+    }
+
     /// The same for the rows for which a condition holds.
     pub(crate) fn guarded(self, guard: Option<Expr>) -> Self {
         Self { guard, ..self }
@@ -169,12 +174,9 @@ pub(crate) fn visit_outer(plan: &LogicalPlan, found: &mut dyn FnMut(&Column)) ->
 
 /// The plan with its outermost applies sealed, those in its subqueries as well.
 pub(crate) fn seal(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let sealed = plan.transform_down_with_subqueries(|node| {
-        let LogicalPlan::Extension(extension) = &node else { return Ok(Transformed::no(node)) };
-        match extension.node.as_any().downcast_ref::<Apply>() {
-            Some(apply) if !apply.is_sealed => Ok(Transformed::yes(Apply { is_sealed: true, ..apply.clone() }.into_plan())),
-            _ => Ok(Transformed::no(node)),
-        }
+    let sealed = plan.transform_down_with_subqueries(|node| match Apply::of(&node) {
+        Some(apply) if !apply.is_sealed => Ok(Transformed::yes(Apply { is_sealed: true, ..apply.clone() }.into_plan())),
+        _ => Ok(Transformed::no(node)),
     })?;
     Ok(sealed.data)
 }

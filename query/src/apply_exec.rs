@@ -22,15 +22,18 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, Subquery, UserDefinedLogicalNode};
 use datafusion::optimizer::Optimizer;
-use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
+use datafusion::physical_expr::{Distribution, EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties, execute_stream};
 use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner};
+use functions::effects::is_volatile_plan;
 use futures::{StreamExt, TryStreamExt};
 
 use crate::apply::{Apply, ApplyKind, seal};
+use crate::call_order::compute_values;
 use crate::errors::raise;
+use crate::short_circuit::guard_operands;
 
 /// Dependent plans that run at the same time.
 const RUNNING_MAX: usize = 8;
@@ -59,9 +62,11 @@ impl ExtensionPlanner for ApplyPlanner {
             .as_any()
             .downcast_ref::<SessionState>()
             .ok_or_else(|| DataFusionError::Internal("an apply is planned by a foreign session".into()))?;
+        let columns = apply.outer_columns()?;
         let dependent = Dependent {
             plan: Arc::clone(&apply.dependent),
-            columns: apply.outer_columns()?,
+            is_for_each_row: !columns.is_empty() && is_volatile_plan(&apply.dependent),
+            columns,
             session: Arc::new(session.clone()),
             simplifier: Arc::clone(&self.simplifier),
         };
@@ -83,6 +88,8 @@ pub(crate) struct Dependent {
     plan: Arc<LogicalPlan>,
     /// The input's columns that it names.
     columns: Vec<(Column, usize)>,
+    /// Equal values may get other answers: it runs for one row after the other.
+    is_for_each_row: bool,
     session: Arc<SessionState>,
     simplifier: Arc<Optimizer>,
 }
@@ -99,7 +106,7 @@ impl Dependent {
         let by_column = self.columns.iter().map(|(column, _)| column).zip(values).collect();
         let plan = with_values(LogicalPlan::clone(&self.plan), &by_column)?;
         let plan = self.simplifier.optimize(plan, self.session.as_ref(), |_, _| {})?;
-        let plan = self.session.query_planner().create_physical_plan(&seal(plan)?, self.session.as_ref()).await?;
+        let plan = self.session.query_planner().create_physical_plan(&plan, self.session.as_ref()).await?;
         execute_stream(plan, task)
     }
 }
@@ -202,6 +209,11 @@ impl ExecutionPlan for ApplyExec {
         vec![&self.input]
     }
 
+    // What depends on nothing runs once for all rows, which shows when it is volatile.
+    fn required_input_distribution(&self) -> Vec<Distribution> {
+        vec![if is_volatile_plan(&self.dependent.plan) { Distribution::SinglePartition } else { Distribution::UnspecifiedDistribution }]
+    }
+
     fn maintains_input_order(&self) -> Vec<bool> {
         vec![true]
     }
@@ -278,6 +290,9 @@ impl Running {
             let key = columns.map(|(_, at)| ScalarValue::try_from_array(batch.column(*at), row)).collect::<Result<Vec<_>>>()?;
             keys.push(is_asked.as_ref().is_none_or(|asked| asked.is_valid(row) && asked.value(row)).then_some(key));
         }
+        if self.dependent.is_for_each_row {
+            return self.output(batch, &self.one_by_one(keys).await?);
+        }
         let mut known: HashMap<&[ScalarValue], Arc<Answer>> = HashMap::new();
         let mut asked: Vec<Vec<ScalarValue>> = Vec::new();
         let mut seen = std::collections::HashSet::new();
@@ -309,6 +324,17 @@ impl Running {
         drop(known);
         self.keep(new);
         self.output(batch, &answers)
+    }
+
+    async fn one_by_one(&self, keys: Vec<Option<Vec<ScalarValue>>>) -> Result<Vec<Arc<Answer>>> {
+        let mut answers = Vec::with_capacity(keys.len());
+        for key in keys {
+            answers.push(match key {
+                Some(key) => Arc::new(collect(self.kind, self.dependent.start(&key, Arc::clone(&self.task)).await?).await?),
+                None => self.unasked()?,
+            });
+        }
+        Ok(answers)
     }
 
     /// Which rows need an answer; `None`: all.
@@ -460,6 +486,7 @@ impl fmt::Debug for QueryPlanner {
 #[async_trait::async_trait]
 impl datafusion::execution::context::QueryPlanner for QueryPlanner {
     async fn create_physical_plan(&self, plan: &LogicalPlan, session: &dyn Session) -> Result<Arc<dyn ExecutionPlan>> {
-        self.planner.create_physical_plan(plan, session).await
+        let plan = compute_values(guard_operands(seal(plan.clone())?)?, session)?;
+        self.planner.create_physical_plan(&plan, session).await
     }
 }

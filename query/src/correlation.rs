@@ -8,20 +8,23 @@
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column, DFSchema, JoinType};
+use datafusion::common::{Column, DFSchema, JoinType, ScalarValue};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{BinaryExpr, Case, Expr, Filter, Join, LogicalPlan, Operator, Projection, Subquery, lit};
+use datafusion::logical_expr::{
+    BinaryExpr, Case, Expr, Filter, Join, LogicalPlan, LogicalPlanBuilder, Operator, Projection, Subquery, ident, lit,
+};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
+use functions::effects::{has_part, has_subquery, is_volatile_plan, plan_has_part, subquery_of};
 
 use crate::apply::{Apply, ApplyKind, visit_outer};
 use crate::correlated_names::distinguish;
 
 /// Makes applies of what DataFusion must not turn into joins.
 pub(crate) fn prepare(plan: LogicalPlan) -> Result<LogicalPlan> {
-    if !has_correlation(&plan)? {
+    if !plan_has_subquery(&plan)? {
         return Ok(plan);
     }
     Applier { next: 0, prefix: "apply", trusts: true, guard: None }.plan(plan)
@@ -41,7 +44,7 @@ impl OptimizerRule for ApplyTheRest {
     }
 
     fn rewrite(&self, plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
-        if !has_correlation(&plan)? {
+        if !plan_has_subquery(&plan)? {
             return Ok(Transformed::no(plan));
         }
         Ok(Transformed::yes(Applier { next: 0, prefix: "rest", trusts: false, guard: None }.plan(plan)?))
@@ -62,8 +65,11 @@ impl<R: OptimizerRule> OptimizerRule for Tolerant<R> {
     }
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+        // The join that knows of NULLs on the right of NOT IN needs a key from the left.
+        let lacks_key = |part: &Expr| matches!(part, Expr::InSubquery(within) if within.negated && !within.expr.any_column_refs());
         let is_candidate = match &plan {
-            LogicalPlan::Filter(_) | LogicalPlan::Projection(_) => has_subquery(&plan)?,
+            LogicalPlan::Filter(filter) if has_part(&filter.predicate, lacks_key) => false,
+            LogicalPlan::Filter(_) | LogicalPlan::Projection(_) => node_has_subquery(&plan)?,
             LogicalPlan::Join(join) => matches!(join.right.as_ref(), LogicalPlan::Subquery(_)),
             _ => false,
         };
@@ -76,30 +82,18 @@ impl<R: OptimizerRule> OptimizerRule for Tolerant<R> {
 }
 
 /// Whether a node's own expressions hold subqueries.
-fn has_subquery(node: &LogicalPlan) -> Result<bool> {
+fn node_has_subquery(node: &LogicalPlan) -> Result<bool> {
     let mut found = false;
     node.apply_expressions(|expr| {
-        found |= expr.exists(|part| Ok(subquery_of(part).is_some()))?;
+        found |= has_subquery(expr);
         Ok(TreeNodeRecursion::Continue)
     })?;
     Ok(found)
 }
 
-/// Whether a plan holds a subquery that depends on its surroundings, or one that only a join or an apply can answer.
-fn has_correlation(plan: &LogicalPlan) -> Result<bool> {
-    let mut found = false;
-    plan.apply_with_subqueries(|node| {
-        found |= matches!(node, LogicalPlan::Subquery(_));
-        node.apply_expressions(|expr| {
-            found |= expr.exists(|part| {
-                let in_branch = matches!(part, Expr::Case(case) if holds_subquery(case));
-                Ok(needs_more(part)
-                    || (in_branch && part.exists(|inner| subquery_of(inner).map_or(Ok(false), |s| may_fail(&s.subquery)))?))
-            })?;
-            Ok(TreeNodeRecursion::Continue)
-        })
-    })?;
-    Ok(found)
+/// Whether a plan holds a subquery, in an expression or behind LATERAL.
+fn plan_has_subquery(plan: &LogicalPlan) -> Result<bool> {
+    Ok(plan.exists(|node| Ok(matches!(node, LogicalPlan::Subquery(_))))? || plan_has_part(plan, |part| subquery_of(part).is_some()))
 }
 
 /// Whether an expression is a subquery that cannot stay as it is.
@@ -111,21 +105,8 @@ fn needs_more(expr: &Expr) -> bool {
 }
 
 /// Whether computing a plan may end in an error that the data make: then it must not run where CASE does not ask for it.
-fn may_fail(plan: &LogicalPlan) -> Result<bool> {
-    use Operator::{Divide, Minus, Modulo, Multiply, Plus};
-    let computes = |part: &Expr| match part {
-        Expr::ScalarFunction(_) | Expr::Cast(_) => true,
-        Expr::BinaryExpr(BinaryExpr { op, .. }) => matches!(op, Plus | Minus | Multiply | Divide | Modulo),
-        _ => false,
-    };
-    let mut found = false;
-    plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| {
-            found |= expr.exists(|part| Ok(computes(part)))?;
-            Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-        })
-    })?;
-    Ok(found)
+fn may_fail(plan: &LogicalPlan) -> bool {
+    plan.max_rows().is_none_or(|rows| rows > 1) || plan_has_part(plan, |part| matches!(part, Expr::ScalarFunction(_) | Expr::Cast(_)))
 }
 
 /// Whether a query of one value has a column without NULLs and yet may have no row: DataFusion would take its value for one that is never NULL.
@@ -139,16 +120,6 @@ fn hides_null(plan: &LogicalPlan) -> bool {
         }
     }
     !plan.schema().field(0).is_nullable() && !has_a_row(plan)
-}
-
-fn subquery_of(expr: &Expr) -> Option<&Subquery> {
-    match expr {
-        Expr::ScalarSubquery(subquery) => Some(subquery),
-        Expr::Exists(exists) => Some(&exists.subquery),
-        Expr::InSubquery(within) => Some(&within.subquery),
-        Expr::SetComparison(comparison) => Some(&comparison.subquery),
-        _ => None,
-    }
 }
 
 /// Rewrites a plan from its leaves up.
@@ -172,7 +143,7 @@ impl Applier {
         match plan {
             LogicalPlan::Filter(filter) => self.filter(filter),
             LogicalPlan::Join(join) => self.join(join),
-            other if has_subquery(&other)? => self.node(other),
+            other if node_has_subquery(&other)? => self.node(other),
             other => Ok(other),
         }
     }
@@ -203,7 +174,7 @@ impl Applier {
                     let is_correlated = !subquery.outer_ref_columns.is_empty();
                     let trusted =
                         is_correlated && (in_filter || in_projection) && self.trusts && Shape::Aggregate.fits(&subquery, input.schema())?;
-                    let is_needless = self.guard.is_some() && may_fail(&subquery.subquery)?;
+                    let is_needless = self.guard.is_some() && may_fail(&subquery.subquery);
                     if !is_needless && trusted {
                         return done(Expr::ScalarSubquery(self.distinguished(subquery)?));
                     }
@@ -278,8 +249,8 @@ impl Applier {
         for (when, then) in case.when_then_expr {
             self.guard = Some(guard(&conditions, None));
             let when = self.expression(*when, input, in_filter, in_projection)?;
-            // A condition that still holds a subquery is known only later.
-            if !when.exists(|part| Ok(subquery_of(part).is_some()))? {
+            // A condition that still holds a subquery is known only later, and a volatile one may answer otherwise then.
+            if !has_subquery(&when) && !when.is_volatile() {
                 conditions.push(when.clone());
                 self.guard = Some(guard(&conditions, Some(conditions.len() - 1)));
             }
@@ -307,9 +278,8 @@ impl Applier {
         let columns = filter.input.schema().columns();
         let (mut below, mut above) = (Vec::new(), Vec::new());
         let mut applied = Arc::clone(&filter.input);
-        let (plain, subqueries): (Vec<Expr>, Vec<Expr>) = split_conjunction_owned(filter.predicate)
-            .into_iter()
-            .partition(|e| !e.exists(|part| Ok(subquery_of(part).is_some())).unwrap_or(true));
+        let (plain, subqueries): (Vec<Expr>, Vec<Expr>) =
+            split_conjunction_owned(filter.predicate).into_iter().partition(|e| !has_subquery(e));
         below.extend(plain);
         let mut untrusted = Vec::new();
         for condition in subqueries {
@@ -369,7 +339,7 @@ impl Applier {
         if let LogicalPlan::Subquery(subquery) = join.right.as_ref() {
             let trusted =
                 self.trusts && (Shape::Rows.fits(subquery, join.left.schema())? || Shape::Aggregate.fits(subquery, join.left.schema())?);
-            let plain = !join.filter.as_ref().is_some_and(|f| f.exists(|part| Ok(subquery_of(part).is_some())).unwrap_or(true));
+            let plain = !join.filter.as_ref().is_some_and(has_subquery);
             if trusted && plain && join.join_type == JoinType::Inner {
                 let right = Arc::new(LogicalPlan::Subquery(self.distinguished(subquery.clone())?));
                 return Ok(LogicalPlan::Join(Join { right, ..join }));
@@ -378,7 +348,7 @@ impl Applier {
             return self.lateral(join, dependent);
         }
         let node = LogicalPlan::Join(join.clone());
-        if !has_subquery(&node)? {
+        if !node_has_subquery(&node)? {
             return Ok(node);
         }
         let needs_apply = join.filter.as_ref().is_some_and(|filter| filter.exists(|part| Ok(needs_more(part))).unwrap_or(true));
@@ -397,18 +367,33 @@ impl Applier {
                 let plan = self.lateral(swapped, dependent)?;
                 restore(Arc::new(plan), columns)
             }
-            _ => Err(crate::errors::raise(common::error::Report::new(
-                common::sqlstate::SqlState::FEATURE_NOT_SUPPORTED,
-                "FULL JOIN is only supported with merge-joinable or hash-joinable join conditions",
-            ))),
+            _ => self.full_join(join),
         }
+    }
+
+    /// The left join, and the right side's rows that have no partner.
+    fn full_join(&mut self, join: Join) -> Result<LogicalPlan> {
+        let columns = join.schema.columns();
+        let condition = to_outer(condition_of(&join).unwrap_or_else(|| lit(true)), join.right.schema())?;
+        let partners = Arc::new(self.filter(Filter::try_new(condition, Arc::clone(&join.left))?)?);
+        let mut right = Arc::clone(&join.right);
+        let has_partner = self.apply(&mut right, partners, ApplyKind::Exists)?;
+        let nulls = join.left.schema().fields().iter().map(|field| ScalarValue::try_from(field.data_type()).map(lit));
+        let padded: Vec<Expr> =
+            nulls.chain(join.right.schema().columns().into_iter().map(|c| Ok(Expr::Column(c)))).collect::<Result<_>>()?;
+        // A union's columns have no qualifiers.
+        let names: Vec<String> = columns.iter().map(|_| self.name()).collect();
+        let named = |values: Vec<Expr>| values.into_iter().zip(&names).map(|(value, name)| value.alias(name)).collect::<Vec<_>>();
+        let lonely = LogicalPlanBuilder::from(right).filter(!has_partner)?.project(named(padded))?.build()?;
+        let dependent = Arc::clone(&join.right);
+        let left = LogicalPlanBuilder::from(self.lateral(Join { join_type: JoinType::Left, ..join }, dependent)?);
+        let both = left.project(named(columns.iter().cloned().map(Expr::Column).collect()))?.union(lonely)?;
+        both.project(names.iter().zip(columns).map(|(name, column)| ident(name).alias_qualified(column.relation, column.name)))?.build()
     }
 
     /// A join whose right side, or whose condition, is computed for each row of the left side.
     fn lateral(&mut self, join: Join, dependent: Arc<LogicalPlan>) -> Result<LogicalPlan> {
-        let mut conditions: Vec<Expr> = join.on.iter().map(|(l, r)| l.clone().eq(r.clone())).collect();
-        conditions.extend(join.filter);
-        let condition = conjunction(conditions).filter(|c| *c != lit(true));
+        let condition = condition_of(&join);
         let left = Arc::clone(&join.left);
         match join.join_type {
             JoinType::Left => {
@@ -430,9 +415,14 @@ impl Applier {
     }
 }
 
+fn condition_of(join: &Join) -> Option<Expr> {
+    let equalities = join.on.iter().map(|(left, right)| left.clone().eq(right.clone()));
+    conjunction(equalities.chain(join.filter.clone())).filter(|condition| *condition != lit(true))
+}
+
 fn holds_subquery(case: &Case) -> bool {
-    let in_branch = |expr: &Expr| expr.exists(|part| Ok(subquery_of(part).is_some())).unwrap_or(false);
-    case.when_then_expr.iter().any(|(when, then)| in_branch(when) || in_branch(then)) || case.else_expr.as_deref().is_some_and(in_branch)
+    case.when_then_expr.iter().any(|(when, then)| has_subquery(when) || has_subquery(then))
+        || case.else_expr.as_deref().is_some_and(has_subquery)
 }
 
 fn restore(input: Arc<LogicalPlan>, columns: Vec<Column>) -> Result<LogicalPlan> {
@@ -468,7 +458,7 @@ impl Shape {
         // All outer references mean the query right around.
         let mut near = true;
         visit_outer(&subquery.subquery, &mut |column| near &= around.has_column(column))?;
-        if !near {
+        if !near || !subquery.outer_ref_columns.is_empty() && is_volatile_plan(&subquery.subquery) {
             return Ok(false);
         }
         match self {
@@ -512,7 +502,7 @@ fn path(plan: &LogicalPlan, equalities_only: bool, around: &DFSchema) -> Result<
                 if !names_outer(&condition, around) {
                     continue;
                 }
-                let in_subquery = condition.exists(|part| Ok(subquery_of(part).is_some()))?;
+                let in_subquery = has_subquery(&condition);
                 if in_subquery || (equalities_only && !is_equality(&condition)) {
                     return Ok(false);
                 }

@@ -21,6 +21,7 @@ use datafusion::physical_plan::{ExecutionPlan, Partitioning, displayable};
 use crate::access::{Route, RouteKind};
 use crate::apply::ApplyKind;
 use crate::apply_exec::ApplyExec;
+use crate::call_order::CallsExec;
 use crate::gather::GatherExec;
 use crate::index_lookup::IndexLookupExec;
 use crate::outer_constants::VaryingExec;
@@ -183,6 +184,9 @@ fn operator(plan: &Arc<dyn ExecutionPlan>) -> String {
 }
 
 fn rarer_operator(plan: &Arc<dyn ExecutionPlan>) -> String {
+    if let Some(calls) = plan.downcast_ref::<CallsExec>() {
+        return format!("Project, row by row: {}", outputs(calls.outputs()));
+    }
     if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
         let on = join.on().iter().map(|(l, r)| format!("{} = {}", text(l), text(r))).collect::<Vec<_>>().join(" AND ");
         let filter = join.filter().map(|f| format!(" AND {}", text(f.expression()))).unwrap_or_default();

@@ -7,6 +7,7 @@
 //! - [`scan_exec`], [`scatter_exec`]: the leaf beside the data, and the operator that sends a fragment to each owner and gathers.
 //! - [`scatter_rule`]: pushes operators from above a scatter into its fragment; [`layout`]: how a scatter's streams follow partitions.
 //! - `outer_constants`, `lost_order`: what DataFusion knows of orders behind joins, put right.
+//! - `filter_placement`, `short_circuit`, `call_order`: for which rows, and in which order, expressions are computed.
 //! - [`index_lookup`]: from entries of a global index to the rows.
 //! - `correlation`, `correlated_names`: which correlated subqueries become joins, and by what names; `apply`, `apply_exec`: the dependent join for all others.
 //! - [`fragment`]: runs a fragment on a worker. [`codec`]: plans to bytes and back. [`errors`]: DataFusion's errors to reports.
@@ -17,13 +18,14 @@
 pub mod access;
 mod apply;
 mod apply_exec;
-mod apply_filter;
+mod call_order;
 pub mod codec;
 pub mod context;
 mod correlated_names;
 mod correlation;
 pub mod errors;
 pub mod explain;
+mod filter_placement;
 pub mod fragment;
 pub mod freshness;
 mod gather;
@@ -41,6 +43,7 @@ pub mod scan;
 pub mod scan_exec;
 pub mod scatter_exec;
 pub mod scatter_rule;
+mod short_circuit;
 pub mod stored_expression;
 pub mod table;
 pub mod table_tree;

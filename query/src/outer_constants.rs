@@ -3,6 +3,8 @@
 //! DataFusion takes a column that is constant on the left side of a join for a constant of the result as well. Where the side may be missing, it is NULL in
 //! some rows: a sort by it would be left out, and windows and groups come to an end too early. The same is so of a column that a grouping set leaves out.
 //! So what is below tells no constants.
+//!
+//! It also moves a sort from above OFFSET to below it, so that other rows are left out. So such a limit tells no order.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,6 +19,7 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec};
+use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties};
 
 /// The rule; it stands before the one that places sorts.
@@ -26,11 +29,14 @@ pub(crate) struct ForgetOuterConstants;
 impl PhysicalOptimizerRule for ForgetOuterConstants {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
         let changed = plan.transform_up(|node| {
+            if node.downcast_ref::<GlobalLimitExec>().is_some_and(|limit| limit.skip() > 0) {
+                return Ok(Transformed::yes(Arc::new(VaryingExec::new(node, false)) as Arc<dyn ExecutionPlan>));
+            }
             if !tells_too_much(&node) {
                 return Ok(Transformed::no(node));
             }
             let mut children: Vec<Arc<dyn ExecutionPlan>> = node.children().into_iter().cloned().collect();
-            children[0] = Arc::new(VaryingExec::new(Arc::clone(&children[0])));
+            children[0] = Arc::new(VaryingExec::new(Arc::clone(&children[0]), true));
             Ok(Transformed::yes(replace_children_if_necessary(node, children)?))
         })?;
         Ok(changed.data)
@@ -66,16 +72,17 @@ pub(crate) fn has_grouping_sets(node: &Arc<dyn ExecutionPlan>) -> bool {
 #[derive(Debug)]
 pub(crate) struct VaryingExec {
     input: Arc<dyn ExecutionPlan>,
+    tells_order: bool,
     properties: Arc<PlanProperties>,
 }
 
 impl VaryingExec {
-    fn new(input: Arc<dyn ExecutionPlan>) -> Self {
-        let orders = input.equivalence_properties().oeq_class().iter().cloned();
+    fn new(input: Arc<dyn ExecutionPlan>, tells_order: bool) -> Self {
+        let orders = input.equivalence_properties().oeq_class().iter().filter(|_| tells_order).cloned();
         let equivalences = EquivalenceProperties::new_with_orderings(input.schema(), orders);
         let of = input.properties();
         let properties = PlanProperties::new(equivalences, of.partitioning.clone(), of.emission_type, of.boundedness);
-        Self { input, properties: Arc::new(properties) }
+        Self { input, tells_order, properties: Arc::new(properties) }
     }
 
     /// What an operator gives, were it not hidden that some of it is constant.
@@ -108,7 +115,7 @@ impl ExecutionPlan for VaryingExec {
     }
 
     fn maintains_input_order(&self) -> Vec<bool> {
-        vec![true]
+        vec![self.tells_order]
     }
 
     fn benefits_from_input_partitioning(&self) -> Vec<bool> {
@@ -117,7 +124,7 @@ impl ExecutionPlan for VaryingExec {
 
     fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
         let input = children.pop().ok_or_else(|| DataFusionError::Internal("a varying input has one input".into()))?;
-        Ok(Arc::new(Self::new(input)))
+        Ok(Arc::new(Self::new(input, self.tells_order)))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::types::SqlType;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{ParamValues, ScalarValue};
 use datafusion::error::Result;
 use datafusion::execution::TaskContext;
@@ -26,16 +25,17 @@ use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
 use functions::context::CatalogExtension;
+use functions::effects::plan_has_part;
 use functions::resolve;
 use futures::StreamExt;
 use rpc::worker_api::BatchStream;
 
-use crate::apply::seal;
 use crate::apply_exec::QueryPlanner;
-use crate::apply_filter::FilterBeforeApply;
+use crate::call_order::KeepCallOrder;
 use crate::context::StatementContext;
 use crate::correlation::{self, ApplyTheRest, Tolerant};
 use crate::errors::report;
+use crate::filter_placement::PlaceFilters;
 use crate::gather::{GatherUnions, streams};
 use crate::lost_order::SortWhereOrderIsLost;
 use crate::outer_constants::ForgetOuterConstants;
@@ -136,8 +136,7 @@ impl Planner {
     /// The operators.
     pub async fn physical(&self, plan: &LogicalPlan, context: &Arc<StatementContext>) -> Result<Arc<dyn ExecutionPlan>, Report> {
         let state = self.state_for(context);
-        let plan = seal(plan.clone()).map_err(|e| report(&e))?;
-        state.query_planner().create_physical_plan(&plan, &state).await.map_err(|e| report(&e))
+        state.query_planner().create_physical_plan(plan, &state).await.map_err(|e| report(&e))
     }
 
     /// Starts the operators; batches come as they are asked for.
@@ -159,7 +158,7 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
                 rules.push(Arc::new(Tolerant(DecorrelateLateralJoin::new())));
                 rules.push(Arc::new(ApplyTheRest));
             }
-            "push_down_filter" => rules.extend([rule, Arc::new(FilterBeforeApply)]),
+            "push_down_filter" => rules.push(Arc::new(PlaceFilters)),
             _ => rules.push(rule),
         }
     }
@@ -168,8 +167,9 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
 
 /// DataFusion's rules; before the first, what is cut alike is put together, and what may run beside the data goes there when the exchanges are placed.
 fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
-    let mut rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> = vec![Arc::new(Colocate)];
-    for rule in PhysicalOptimizer::new().rules {
+    let mut rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> = vec![Arc::new(KeepCallOrder), Arc::new(Colocate)];
+    // Filters have their places, and no scan of ours takes one over.
+    for rule in PhysicalOptimizer::new().rules.into_iter().filter(|rule| !rule.name().starts_with("FilterPushdown")) {
         let is_last = rule.name() == "EnsureCooperative";
         let places_sorts = rule.name() == "EnsureRequirements";
         if places_sorts {
@@ -192,14 +192,5 @@ fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
 
 /// Whether an optimised plan means the same at another time: optimising computes functions such as now().
 pub fn is_cacheable(plan: &LogicalPlan) -> bool {
-    let mut stable = false;
-    let walked = plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| {
-            expr.apply(|part| {
-                stable |= matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility == Volatility::Stable);
-                Ok(if stable { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-            })
-        })
-    });
-    walked.is_ok() && !stable
+    !plan_has_part(plan, |part| matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility == Volatility::Stable))
 }

@@ -227,16 +227,17 @@ fn needs_coordinator(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
     };
     plan.apply_expressions(&mut |expr| {
         expr.apply(|part: &Arc<dyn PhysicalExpr>| {
-            let is_bound_here = part.downcast_ref::<ScalarSubqueryExpr>().is_some()
-                || part.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| {
-                    let name = call.fun().name();
-                    reads_session(name) || !codec::knows_scalar(name)
-                });
-            found |= is_bound_here;
+            found |= is_bound_to_coordinator(part);
             Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
         })
     })?;
     Ok(found)
+}
+
+/// The same of one step of an expression.
+pub(crate) fn is_bound_to_coordinator(part: &Arc<dyn PhysicalExpr>) -> bool {
+    let name = part.downcast_ref::<ScalarFunctionExpr>().map(|call| call.fun().name());
+    part.downcast_ref::<ScalarSubqueryExpr>().is_some() || name.is_some_and(|name| reads_session(name) || !codec::knows_scalar(name))
 }
 
 /// Functions that ask the catalog or the session.

@@ -99,7 +99,7 @@ fn ordered_inputs(parser: &mut Parser<'_>) -> Result<(Vec<ArgumentSyntax>, Optio
 fn setting(parser: &mut Parser<'_>, create: &mut CreateAggregate) -> Result<(), ParserError> {
     let name = parser.parse_identifier()?;
     // Once attributes were written in quotes and capitals.
-    let name = if name.quote_style.is_some() { name.value } else { name.value.to_lowercase() };
+    let name = if name.quote_style.is_some() { name.value } else { name.value.to_ascii_lowercase() };
     let has_value = parser.consume_token(&Token::Eq);
     match name.as_str() {
         "finalfunc_extra" => create.last_takes_arguments = true,

@@ -7,9 +7,10 @@
 //! | --- | --- |
 //! | `query` | WITH, set operations, ORDER BY and LIMIT around them |
 //! | `select` | one SELECT: from, where, grouping, windows, distinct, order |
-//! | `from_clause` | FROM items and joins |
+//! | `from_clause`, `joins` | FROM items and joins |
+//! | `outer_references` | what subqueries take from the queries around them |
 //! | `sets` | set-returning functions, in FROM and in the select list |
-//! | `expression`, `operators`, `literal`, `call`, `subquery` | expressions |
+//! | `expression`, `operators`, `literal`, `call`, `aggregates`, `subquery` | expressions |
 //! | `equal_rows` | DISTINCT and set operations |
 //! | `windows` | window functions |
 //! | `domain` | casts to domains |
@@ -41,6 +42,7 @@ use common::types::SqlType;
 use datafusion::common::Column;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use functions::context::{ExprContext, ParameterTypes, SessionSettings};
+use functions::effects::has_subquery;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{Ident, ObjectName, Statement};
@@ -54,6 +56,7 @@ use crate::parse::{self, ParsedStatement, Syntax};
 use crate::routine_syntax::RoutineStatement;
 use crate::schema::{CatalogView, RelationInfo, ViewInfo};
 
+mod aggregates;
 mod call;
 mod change;
 pub mod collation;
@@ -70,12 +73,14 @@ mod from_clause;
 mod grouping;
 mod hypothetical;
 mod insert;
+mod joins;
 mod literal;
 mod made_aggregates;
 mod made_operators;
 mod merge;
 mod missing;
 mod operators;
+mod outer_references;
 mod output_name;
 mod parts;
 mod places;
@@ -103,6 +108,7 @@ mod view;
 mod windows;
 
 pub use domain::domain_conditions;
+pub(crate) use expression::is_bare_function;
 pub(crate) use output_name::of as output_name;
 pub(crate) use scope::folded;
 
@@ -278,7 +284,7 @@ pub fn bind_trigger_condition(text: &str, columns: &[(String, SqlType)], setting
     let binder = Binder::new(&crate::schema::NoCatalog, settings, &parameters, text);
     let of_row = |row| Scope::of_row(row, columns).tables.into_iter().map(move |table| ScopeTable { name: String::from(row), ..table });
     let tables = ["old", "new"].into_iter().flat_map(of_row).collect();
-    let scope = Scope { tables, merged: Vec::new() };
+    let scope = Scope { tables };
     let bound = binder.expression(&tree, &Environment::new(&scope, None, None, "trigger WHEN conditions"))?;
     Ok(resolve::to_boolean(&binder.cx(), bound, "WHEN")?)
 }
@@ -419,20 +425,7 @@ pub(crate) fn plan_name(name: &str, unique: &str) -> String {
     format!("{name}{}{unique}", functions::typed_expr::PLAN_NAME_SEPARATOR)
 }
 
-/// Whether a plan names columns of a query around it.
-pub(crate) fn has_outer_reference(plan: &LogicalPlan) -> bool {
-    use datafusion::common::tree_node::TreeNode;
-    plan.exists(|node| Ok(node.expressions().iter().any(Expr::contains_outer))).unwrap_or(true)
-}
-
 /// Whether an expression must be computed by a plan: it has a subquery, or calls a function that a user made.
 pub(crate) fn needs_plan(expr: &Expr) -> bool {
     has_subquery(expr) || functions::routines::has_call(expr)
-}
-
-/// Whether an expression has a subquery somewhere.
-pub fn has_subquery(expr: &Expr) -> bool {
-    use datafusion::common::tree_node::TreeNode;
-    expr.exists(|e| Ok(matches!(e, Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_) | Expr::SetComparison(_))))
-        .unwrap_or(true)
 }

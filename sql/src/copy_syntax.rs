@@ -203,7 +203,7 @@ fn columns(cursor: &mut Cursor<'_>) -> Result<Vec<String>, Report> {
     loop {
         match &cursor.next()?.token {
             Token::Word(word) if word.quote_style.is_some() => columns.push(word.value.clone()),
-            Token::Word(word) => columns.push(word.value.to_lowercase()),
+            Token::Word(word) => columns.push(word.value.to_ascii_lowercase()),
             _ => return Err(cursor.error_before()),
         }
         if cursor.peek().is_none_or(|t| t.token != Token::Comma) {

@@ -67,7 +67,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
         if !is_it {
             continue;
         }
-        let name = if word.quote_style.is_some() { word.value.clone() } else { word.value.to_lowercase() };
+        let name = if word.quote_style.is_some() { word.value.clone() } else { word.value.to_ascii_lowercase() };
         let span = tokens[places[3]].span;
         let call = [
             Token::Whitespace(Whitespace::Space),

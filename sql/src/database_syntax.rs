@@ -191,7 +191,7 @@ fn value(parser: &mut Parser<'_>) -> Parsed<OptionValue> {
         Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) if !minus => Ok(OptionValue::Text(text.clone())),
         Token::Word(word) if !minus && word.quote_style.is_none() && word.keyword == Keyword::DEFAULT => Ok(OptionValue::Default),
         Token::Word(word) if !minus => {
-            Ok(OptionValue::Text(if word.quote_style.is_some() { word.value.clone() } else { word.value.to_lowercase() }))
+            Ok(OptionValue::Text(if word.quote_style.is_some() { word.value.clone() } else { word.value.to_ascii_lowercase() }))
         }
         _ => parser.expected("a value", next),
     }

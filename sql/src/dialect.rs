@@ -4,9 +4,10 @@ use std::any::TypeId;
 
 use sqlparser::ast::{BinaryOperator, CastKind, ColumnOption, DataType, Expr, Ident, TrimWhereField, TypedString, UnaryOperator};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
-use sqlparser::keywords::{Keyword, RESERVED_FOR_COLUMN_ALIAS};
+use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
+use types::keywords;
 
 use crate::operator_syntax;
 
@@ -80,9 +81,27 @@ impl Dialect for PartitaDialect {
         TypeId::of::<PostgreSqlDialect>()
     }
 
-    // FOR begins a locking clause, and names a column behind AS only.
-    fn is_column_alias(&self, keyword: &Keyword, _: &mut Parser<'_>) -> bool {
-        !matches!(keyword, Keyword::FOR | Keyword::TO | Keyword::ON) && !RESERVED_FOR_COLUMN_ALIAS.contains(keyword)
+    fn is_column_alias(&self, _: &Keyword, parser: &mut Parser<'_>) -> bool {
+        keywords::class_of(&parser.get_current_token().to_string()).1
+    }
+
+    // SET is the clause of an UPDATE, the others are of an INSERT.
+    fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser<'_>) -> bool {
+        !matches!(keyword, Keyword::SET | Keyword::VALUES) && !keywords::is_reserved(&parser.get_current_token().to_string())
+    }
+
+    // Where a form that begins with one of these has a fault, the parser would try the word as a name, and tell of another place.
+    fn is_reserved_for_identifier(&self, keyword: Keyword) -> bool {
+        matches!(keyword, Keyword::CASE | Keyword::CAST | Keyword::ARRAY | Keyword::NOT) || self.base.is_reserved_for_identifier(keyword)
+    }
+
+    fn supports_select_wildcard_with_alias(&self) -> bool {
+        true
+    }
+
+    // To be refused in PostgreSQL's words.
+    fn supports_limit_comma(&self) -> bool {
+        true
     }
 
     // FROM and a name behind a WITH query: what [`crate::search_cycle`] puts there.
@@ -95,8 +114,6 @@ impl Dialect for PartitaDialect {
         is_delimited_identifier_start(ch: char) -> bool;
         is_identifier_start(ch: char) -> bool;
         is_identifier_part(ch: char) -> bool;
-        is_reserved_for_identifier(kw: Keyword) -> bool;
-        is_table_alias(kw: &Keyword, parser: &mut Parser<'_>) -> bool;
         is_custom_operator_part(ch: char) -> bool;
         supports_filter_during_aggregation() -> bool;
         supports_group_by_expr() -> bool;
@@ -141,6 +158,10 @@ impl Dialect for PartitaDialect {
 
     // The parser knows COLLATE behind the first part of an expression only.
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
+        // Labels, which the parser would take for operators.
+        if is_keyword(parser, 0, Keyword::MATCH) || is_keyword(parser, 0, Keyword::OPERATOR) && !operator_syntax::is_ahead(parser) {
+            return Some(Ok(0));
+        }
         if is_keyword(parser, 0, Keyword::COLLATE) {
             return Some(Ok(self.prec_value(Precedence::AtTz)));
         }
@@ -158,7 +179,7 @@ impl Dialect for PartitaDialect {
         if let Some(between) = between_symmetric(parser, expr) {
             return Some(between);
         }
-        if operator_syntax::is_ahead(parser) {
+        if operator_syntax::is_ahead(parser) || operator_syntax::is_quantified_ahead(parser) {
             return Some(operator_syntax::infix(parser, expr, precedence));
         }
         // Comparisons stand in no order that would tell what `a < b < c` means.
@@ -166,7 +187,15 @@ impl Dialect for PartitaDialect {
             use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
             matches!(op, Lt | Gt | Eq | NotEq | LtEq | GtEq)
         };
-        let chained = precedence == self.prec_value(Precedence::Eq) && matches!(expr, Expr::BinaryOp { op, .. } if is_comparison(op));
+        let rank = match expr {
+            Expr::BinaryOp { op, .. } if is_comparison(op) => Precedence::Eq,
+            Expr::IsDistinctFrom(..) | Expr::IsNotDistinctFrom(..) => Precedence::Is,
+            Expr::Like { any: false, .. } | Expr::ILike { any: false, .. } | Expr::SimilarTo { .. } | Expr::Between { .. } => {
+                Precedence::Like
+            }
+            _ => return None,
+        };
+        let chained = precedence == self.prec_value(rank);
         chained.then(|| parser.expected("end of expression", parser.peek_token()))
     }
 
@@ -175,7 +204,10 @@ impl Dialect for PartitaDialect {
         let op = match &parser.peek_token_ref().token {
             Token::Minus => UnaryOperator::Minus,
             Token::Plus => UnaryOperator::Plus,
-            Token::Word(word) if word.keyword == Keyword::TRIM && word.quote_style.is_none() => return blanks_trimmed(parser),
+            Token::Word(word) if word.keyword == Keyword::TRIM && word.quote_style.is_none() => return Some(trim(parser)),
+            Token::Word(word) if is_column_name(word.keyword, &parser.peek_nth_token_ref(1).token) => {
+                return Some(parser.parse_identifier().map(Expr::Identifier));
+            }
             Token::Word(word) if word.quote_style.is_none() && begins_nothing(word.keyword) => {
                 return Some(parser.expected("an expression", parser.peek_token()));
             }
@@ -264,6 +296,12 @@ fn begins_nothing(keyword: Keyword) -> bool {
     )
 }
 
+/// Whether a word that begins a form of its own is a column's name before that token.
+fn is_column_name(keyword: Keyword, next: &Token) -> bool {
+    matches!(keyword, Keyword::INTERVAL | Keyword::EXISTS)
+        && !matches!(next, Token::LParen | Token::SingleQuotedString(_) | Token::EscapedStringLiteral(_) | Token::DollarQuotedString(_))
+}
+
 /// `interval(2) '1.234 s'`.
 fn interval_of_precision(parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
     let token = |n: usize| &parser.peek_nth_token_ref(n).token;
@@ -344,26 +382,21 @@ fn between_symmetric(parser: &mut Parser<'_>, expr: &Expr) -> Option<Result<Expr
     Some(parsed.map(|expr| if negated { Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(expr) } } else { expr }))
 }
 
-/// `TRIM(FROM text)`, `TRIM(BOTH FROM text)`: without the characters to trim; the parser knows the other forms.
-fn blanks_trimmed(parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
-    let keyword = |n: usize| match &parser.peek_nth_token_ref(n).token {
-        Token::Word(word) if word.quote_style.is_none() => word.keyword,
-        _ => Keyword::NoKeyword,
-    };
-    let opens = parser.peek_nth_token_ref(1).token == Token::LParen;
-    let trim_where = match keyword(2) {
-        Keyword::BOTH => Some(TrimWhereField::Both),
-        Keyword::LEADING => Some(TrimWhereField::Leading),
-        Keyword::TRAILING => Some(TrimWhereField::Trailing),
-        _ => None,
-    };
-    let before_from = if trim_where.is_some() { 3 } else { 2 };
-    if !opens || keyword(before_from) != Keyword::FROM {
-        return None;
+/// `TRIM([BOTH | LEADING | TRAILING] [[characters] FROM] text [, characters])`; the parser knows some of these forms.
+fn trim(parser: &mut Parser<'_>) -> Result<Expr, ParserError> {
+    parser.next_token();
+    parser.expect_token(&Token::LParen)?;
+    let trim_where = parser.parse_one_of_keywords(&[Keyword::BOTH, Keyword::LEADING, Keyword::TRAILING]).map(|side| match side {
+        Keyword::LEADING => TrimWhereField::Leading,
+        Keyword::TRAILING => TrimWhereField::Trailing,
+        _ => TrimWhereField::Both,
+    });
+    let has_from = parser.parse_keyword(Keyword::FROM);
+    let (mut expr, mut trim_what) = (Box::new(parser.parse_expr()?), None);
+    if !has_from && parser.parse_keyword(Keyword::FROM) {
+        trim_what = Some(std::mem::replace(&mut expr, Box::new(parser.parse_expr()?)));
     }
-    for _ in 0..=before_from {
-        parser.next_token();
-    }
-    let trimmed = parser.parse_expr().and_then(|expr| parser.expect_token(&Token::RParen).map(|_| expr));
-    Some(trimmed.map(|expr| Expr::Trim { expr: Box::new(expr), trim_where, trim_what: None, trim_characters: None }))
+    let trim_characters = parser.consume_token(&Token::Comma).then(|| parser.parse_comma_separated(Parser::parse_expr)).transpose()?;
+    parser.expect_token(&Token::RParen)?;
+    Ok(Expr::Trim { expr, trim_where, trim_what, trim_characters })
 }

@@ -53,7 +53,7 @@ fn column_list(tokens: &[TokenWithSpan], places: &[usize]) -> Option<(std::ops::
     let mut at = 1;
     loop {
         let Token::Word(word) = &tokens[*places.get(at)?].token else { return None };
-        columns.push(if word.quote_style.is_some() { word.value.clone() } else { word.value.to_lowercase() });
+        columns.push(if word.quote_style.is_some() { word.value.clone() } else { word.value.to_ascii_lowercase() });
         match tokens[*places.get(at + 1)?].token {
             Token::Comma => at += 2,
             Token::RParen => return Some((first..places[at + 1] + 1, columns)),

@@ -32,6 +32,7 @@ pub mod error;
 pub mod escape_strings;
 mod fetch_syntax;
 pub mod foreign_key_syntax;
+mod from_syntax;
 pub mod given_rows;
 pub mod grant_syntax;
 pub mod inheritance_syntax;
@@ -72,5 +73,5 @@ pub mod view_syntax;
 pub use bind::row_locks::LockedRows;
 pub use bind::{
     IndexPart, bind, bind_check, bind_copy_condition, bind_expression, bind_index_part, bind_trigger_condition, domain_conditions,
-    find_relation, has_subquery, ident_name, updatable_columns,
+    find_relation, ident_name, updatable_columns,
 };

@@ -112,7 +112,7 @@ pub(crate) fn create_operator(parser: &mut Parser<'_>) -> Parsed<OperatorStateme
 
 fn attribute(parser: &mut Parser<'_>, create: &mut CreateOperator) -> Parsed<()> {
     let name = parser.parse_identifier()?;
-    let key = if name.quote_style.is_some() { name.value } else { name.value.to_lowercase() };
+    let key = if name.quote_style.is_some() { name.value } else { name.value.to_ascii_lowercase() };
     let has_value = parser.consume_token(&Token::Eq);
     match (key.as_str(), has_value) {
         ("hashes", false) => create.hashes = true,
@@ -196,7 +196,7 @@ pub(crate) fn alter_operator(parser: &mut Parser<'_>) -> Parsed<OperatorStatemen
 }
 
 fn changed_attribute(parser: &mut Parser<'_>) -> Parsed<(String, Option<ObjectName>)> {
-    let name = parser.parse_identifier()?.value.to_lowercase();
+    let name = parser.parse_identifier()?.value.to_ascii_lowercase();
     if !parser.consume_token(&Token::Eq) || parser.parse_keyword(Keyword::NONE) {
         return Ok((name, None));
     }

@@ -52,7 +52,7 @@ impl OperatorName {
         let Some((schema, symbol)) = text.rsplit_once('.') else { return Self::bare(text) };
         let schema = match schema.strip_prefix('"').and_then(|quoted| quoted.strip_suffix('"')) {
             Some(quoted) => quoted.replace("\"\"", "\""),
-            None => schema.to_lowercase(),
+            None => schema.to_ascii_lowercase(),
         };
         Self { schema: Some(schema), symbol: symbol.to_owned() }
     }
@@ -72,6 +72,13 @@ pub(crate) fn is_ahead(parser: &Parser<'_>) -> bool {
     has_no_rank(&parser.peek_token_ref().token) || is_named_ahead(parser)
 }
 
+/// Whether any operator comes next with ANY, SOME or ALL behind it.
+pub(crate) fn is_quantified_ahead(parser: &Parser<'_>) -> bool {
+    let quantifies =
+        matches!(&parser.peek_nth_token_ref(1).token, Token::Word(w) if matches!(w.keyword, Keyword::ANY | Keyword::SOME | Keyword::ALL));
+    quantifies && is_part(&parser.peek_token_ref().token)
+}
+
 fn is_named_ahead(parser: &Parser<'_>) -> bool {
     let is_word = matches!(&parser.peek_token_ref().token, Token::Word(w) if w.keyword == Keyword::OPERATOR && w.quote_style.is_none());
     is_word && parser.peek_nth_token_ref(1).token == Token::LParen
@@ -82,22 +89,23 @@ pub(crate) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Res
     let op = if is_named_ahead(parser) {
         BinaryOperator::PGCustomBinaryOperator(named(parser)?)
     } else {
-        BinaryOperator::Custom(parser.next_token().token.to_string())
+        match parser.next_token().token {
+            Token::Eq => BinaryOperator::Eq,
+            Token::Neq => BinaryOperator::NotEq,
+            other => BinaryOperator::Custom(other.to_string()),
+        }
     };
     let left = Box::new(left.clone());
     let quantifier = parser.parse_one_of_keywords(&[Keyword::ANY, Keyword::ALL, Keyword::SOME]);
     let Some(quantifier) = quantifier else {
         return Ok(Expr::BinaryOp { left, op, right: Box::new(parser.parse_subexpr(precedence)?) });
     };
-    let begins_query =
-        matches!(&parser.peek_nth_token_ref(1).token, Token::Word(w) if matches!(w.keyword, Keyword::SELECT | Keyword::WITH));
-    let right = if begins_query {
-        parser.parse_subexpr(precedence)?
-    } else {
-        parser.expect_token(&Token::LParen)?;
-        let array = parser.parse_expr()?;
-        parser.expect_token(&Token::RParen)?;
-        array
+    if parser.peek_token_ref().token != Token::LParen {
+        return parser.expected("(", parser.peek_token());
+    }
+    let right = match parser.parse_prefix()? {
+        Expr::Nested(array) => *array,
+        query => query,
     };
     let (right, compare_op) = (Box::new(right), op);
     Ok(match quantifier {

@@ -120,6 +120,7 @@ fn of_call(function: &Function) -> Option<Place> {
     match name.value.to_ascii_lowercase().as_str() {
         "current_date" | "current_user" | "session_user" | "current_role" | "current_catalog" | "user" => Some(Place::Behind(end, 0)),
         "current_timestamp" | "current_time" | "localtime" | "localtimestamp" if list.args.is_empty() => Some(Place::Behind(end, 1)),
+        "coalesce" | "greatest" | "least" | "nullif" | "grouping" if list.args.is_empty() => Some(Place::Behind(end, 1)),
         "timestamp" | "time" => Some(Place::Behind(end, 1)),
         _ => None,
     }

@@ -30,7 +30,7 @@ use crate::object_syntax::{self, ObjectStatement};
 use crate::operator_tokens;
 use crate::other_dialects;
 use crate::partition_clause::{self, PartitionClause};
-use crate::reserved_names::refuse_reserved_names;
+use crate::reserved_names::{free_names, refuse_reserved_names};
 use crate::rewrites;
 use crate::role_syntax;
 use crate::routine_syntax::{self, RoutineStatement};
@@ -161,10 +161,9 @@ pub fn parse_statements(text: &str) -> Result<Vec<ParsedStatement>, Report> {
         let start = places.offset(first.span.start);
         let end = places.offset(last.span.end);
         let own = text.get(start..end).unwrap_or(text);
-        let joined = join_adjacent_strings(piece);
-        refuse_neighbours(&joined, &source)?;
-        nesting::refuse_long_chains(&joined)?;
-        statements.push(parse_piece(joined, own.into(), &source).map_err(|error| at_semicolon(error, &source, end))?);
+        refuse_neighbours(piece, &source)?;
+        nesting::refuse_long_chains(piece)?;
+        statements.push(parse_piece(piece.to_vec(), own.into(), &source).map_err(|error| at_semicolon(error, &source, end))?);
     }
     if let Some(first) = statements.first_mut().filter(|_| !notices.is_empty()) {
         first.notices = notices.into();
@@ -279,7 +278,7 @@ fn cut_name(name: &mut String) -> Option<Report> {
 
 /// The tokens of a text, and what is to be told of its names.
 fn tokens_and_notices(text: &str) -> Result<(Vec<TokenWithSpan>, Vec<Report>), Report> {
-    let mut tokens = operator_tokens(text)?;
+    let mut tokens = join_adjacent_strings(operator_tokens(text)?);
     let mut notices = Vec::new();
     for token in &mut tokens {
         let Token::Word(word) = &mut token.token else { continue };
@@ -288,11 +287,8 @@ fn tokens_and_notices(text: &str) -> Result<(Vec<TokenWithSpan>, Vec<Report>), R
             return Err(report.at(char_position(text, Places::new(text).offset(token.span.start))));
         }
         notices.extend(cut_name(&mut word.value));
-        // A name like others, which the parser would take for a clause behind SELECT.
-        if word.keyword == Keyword::TOP {
-            word.keyword = Keyword::NoKeyword;
-        }
     }
+    free_names(&mut tokens);
     unicode_escapes::normalise(&mut tokens, text)?;
     Ok((tokens, notices))
 }
@@ -404,24 +400,29 @@ fn maintenance(tokens: &[TokenWithSpan], source: &str) -> Result<Option<&'static
 }
 
 /// Strings that only blanks with a line break separate are one string.
-fn join_adjacent_strings(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
+fn join_adjacent_strings(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    use Token::{EscapedStringLiteral, HexStringLiteral, NationalStringLiteral, SingleQuotedByteStringLiteral, SingleQuotedString};
     let mut joined: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
-    let mut pending_break = false;
+    let (mut last, mut has_break) = (0, false);
     for token in tokens {
-        match &token.token {
-            Token::Whitespace(Whitespace::Newline) => pending_break = true,
-            Token::Whitespace(_) => {}
-            Token::SingleQuotedString(more) if pending_break => {
-                pending_break = false;
-                let before = joined.iter_mut().rev().find(|t| !matches!(t.token, Token::Whitespace(_)));
-                if let Some(TokenWithSpan { token: Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text), .. }) = before {
-                    text.push_str(more);
-                    continue;
-                }
-            }
-            _ => pending_break = false,
+        if let (SingleQuotedString(more), true, Some(before)) = (&token.token, has_break, joined.get_mut(last))
+            && let SingleQuotedString(text)
+            | EscapedStringLiteral(text)
+            | NationalStringLiteral(text)
+            | HexStringLiteral(text)
+            | SingleQuotedByteStringLiteral(text) = &mut before.token
+        {
+            text.push_str(more);
+            (before.span.end, has_break) = (token.span.end, false);
+            joined.truncate(last + 1);
+            continue;
         }
-        joined.push(token.clone());
+        match &token.token {
+            Token::Whitespace(Whitespace::Newline | Whitespace::SingleLineComment { .. }) => has_break = true,
+            Token::Whitespace(Whitespace::Space | Whitespace::Tab) => {}
+            _ => (last, has_break) = (joined.len(), false),
+        }
+        joined.push(token);
     }
     joined
 }
@@ -429,6 +430,7 @@ fn join_adjacent_strings(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
 /// Two strings side by side in one line, and a number that runs into a word, are errors.
 fn refuse_neighbours(tokens: &[TokenWithSpan], source: &str) -> Result<(), Report> {
     let mut before: Option<&TokenWithSpan> = None;
+    let mut follows_select = false;
     for token in tokens {
         match (before.map(|t| &t.token), &token.token) {
             (Some(Token::SingleQuotedString(_) | Token::EscapedStringLiteral(_)), Token::SingleQuotedString(_)) => {
@@ -436,6 +438,17 @@ fn refuse_neighbours(tokens: &[TokenWithSpan], source: &str) -> Result<(), Repor
             }
             (Some(Token::Number(digits, _)), Token::Word(word)) if before.is_some_and(|t| t.span.end == token.span.start) => {
                 return Err(junk(&format!("{digits}{}", word.value), before.unwrap_or(token), source));
+            }
+            (_, Token::Number(digits, true)) => return Err(junk(&format!("{digits}L"), token, source)),
+            (_, Token::Placeholder(name))
+                if name.get(1..).is_some_and(|n| n.starts_with(|c: char| c.is_ascii_digit()) && n.contains(char::is_alphabetic)) =>
+            {
+                return Err(Report { message: format!("trailing junk after parameter at or near \"{name}\""), ..near(token, source) });
+            }
+            (Some(Token::Word(word)), Token::Word(next))
+                if (word.keyword, next.keyword) == (Keyword::DISTINCT, Keyword::FROM) && follows_select =>
+            {
+                return Err(near(token, source));
             }
             (_, Token::HexStringLiteral(digits)) => {
                 let offset = Places::new(source).offset(token.span.start);
@@ -446,6 +459,7 @@ fn refuse_neighbours(tokens: &[TokenWithSpan], source: &str) -> Result<(), Repor
             _ => {}
         }
         if !matches!(token.token, Token::Whitespace(_)) {
+            follows_select = before.is_some_and(|before| is_keyword(before, Keyword::SELECT));
             before = Some(token);
         }
     }

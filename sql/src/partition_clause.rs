@@ -112,7 +112,7 @@ fn columns(cursor: &mut Cursor<'_>) -> Result<Vec<String>, Report> {
         match &token.token {
             Token::Whitespace(_) => continue,
             Token::Word(word) if !after_name && word.quote_style.is_some() => columns.push(word.value.clone()),
-            Token::Word(word) if !after_name => columns.push(word.value.to_lowercase()),
+            Token::Word(word) if !after_name => columns.push(word.value.to_ascii_lowercase()),
             Token::Comma if after_name => {}
             Token::LParen => return Err(Report::unsupported("PARTITION BY with an expression")),
             _ => return Err(near(&token, cursor.source)),

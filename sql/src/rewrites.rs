@@ -16,7 +16,7 @@ pub(crate) fn apply(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> {
     table_commands(tokens);
     empty_lists(tokens);
     merge_actions(tokens);
-    rows_from(tokens);
+    crate::from_syntax::normalise(tokens);
     using_aliases(tokens);
     distinct_groups(tokens);
     parameter_columns(tokens);
@@ -59,7 +59,7 @@ fn executed_tables(tokens: &mut Vec<TokenWithSpan>) {
     let (true, Some(place)) = (makes_table, found) else { return };
     let (Some(execute), Some(name)) = (places.get(place).copied(), places.get(place + 1).copied()) else { return };
     let Token::Word(word) = &tokens[name].token else { return };
-    let folded = if word.quote_style.is_some() { word.value.clone() } else { word.value.to_lowercase() };
+    let folded = if word.quote_style.is_some() { word.value.clone() } else { word.value.to_ascii_lowercase() };
     let has_arguments = places.get(place + 2).is_some_and(|at| tokens[*at].token == Token::LParen);
     let span = tokens[name].span;
     let at = |token| TokenWithSpan { token, span };
@@ -263,10 +263,11 @@ fn empty_lists(tokens: &mut Vec<TokenWithSpan>) {
         ),
         _ => false,
     };
-    for at in (0..tokens.len()).rev() {
-        let next = tokens[at + 1..].iter().find(|token| !matches!(token.token, Token::Whitespace(_)));
-        let is_first = tokens[..at].iter().all(|token| matches!(token.token, Token::Whitespace(_) | Token::LParen));
-        if is_keyword(&tokens[at], Keyword::SELECT) && next.map_or(is_first, |next| ends(&next.token)) {
+    let places: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
+    for (place, &at) in places.iter().enumerate().rev() {
+        let is = |back: usize, keyword| place.checked_sub(back).is_some_and(|place| is_keyword(&tokens[places[place]], keyword));
+        let begins_list = is(0, Keyword::SELECT) || is(0, Keyword::ALL) && is(1, Keyword::SELECT);
+        if begins_list && places.get(place + 1).is_none_or(|next| ends(&tokens[*next].token)) {
             let span = tokens[at].span;
             let column =
                 [Token::Whitespace(Whitespace::Space), Token::make_word(NO_COLUMN, Some('"')), Token::Whitespace(Whitespace::Space)];
@@ -284,21 +285,6 @@ fn merge_actions(tokens: &mut Vec<TokenWithSpan>) {
             let span = tokens[places[2]].span;
             let values = [Token::make_keyword("VALUES"), Token::LParen, Token::make_keyword("DEFAULT"), Token::RParen];
             tokens.splice(places[2]..=places[3], values.map(|token| TokenWithSpan { token, span }));
-        }
-    }
-}
-
-/// The function that stands for ROWS FROM: its arguments are the functions.
-pub(crate) const ROWS_FROM: &str = "\u{1}rows from";
-
-/// `ROWS FROM (…)` is said as a call of [`ROWS_FROM`].
-fn rows_from(tokens: &mut Vec<TokenWithSpan>) {
-    let significant: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    for places in significant.windows(3).rev() {
-        let is_it = is_keyword(&tokens[places[0]], Keyword::ROWS) && is_keyword(&tokens[places[1]], Keyword::FROM);
-        if is_it && tokens[places[2]].token == Token::LParen {
-            let span = tokens[places[0]].span;
-            tokens.splice(places[0]..=places[1], [TokenWithSpan { token: Token::make_word(ROWS_FROM, Some('"')), span }]);
         }
     }
 }
@@ -324,7 +310,7 @@ fn using_aliases(tokens: &mut Vec<TokenWithSpan>) {
         if !is_list || !is_named {
             continue;
         }
-        let name = if alias.quote_style.is_some() { alias.value.clone() } else { alias.value.to_lowercase() };
+        let name = if alias.quote_style.is_some() { alias.value.clone() } else { alias.value.to_ascii_lowercase() };
         let column = Token::make_word(&format!("{USING_ALIAS}{name}"), Some('"'));
         let span = *span;
         let more = [Token::Comma, column, Token::RParen].map(|token| TokenWithSpan { token, span });
@@ -484,7 +470,7 @@ fn exclude(tokens: &mut Vec<TokenWithSpan>, start: usize, end: usize, what: &str
     let name = |base: &str| TokenWithSpan { token: Token::make_word(&format!("{EXCLUSION}{what}{EXCLUSION}{base}"), Some('"')), span };
     match named {
         Some((at, base)) => {
-            let base = if base.quote_style.is_some() { base.value } else { base.value.to_lowercase() };
+            let base = if base.quote_style.is_some() { base.value } else { base.value.to_ascii_lowercase() };
             tokens[at] = name(&base);
         }
         None => tokens.insert(opening + 1, name("")),

@@ -14,7 +14,6 @@ use crate::object_syntax::{ObjectKind, accepts};
 use crate::operator_statements::{self, OperatorSignature};
 use crate::parse::refusal;
 use crate::policy_syntax::{self, PolicyStatement};
-use crate::reserved_names::RESERVED;
 use crate::routine_syntax::{self, RoutineName, RoutineWord};
 
 /// A role as statements name it.
@@ -243,10 +242,7 @@ pub(crate) fn role_name(parser: &mut Parser<'_>) -> Parsed<RoleName> {
 
 /// Keywords that name no role unless they are quoted.
 fn is_reserved(word: &str) -> bool {
-    const MORE: [&str; 9] =
-        ["user", "table", "only", "current_catalog", "current_date", "current_time", "current_timestamp", "localtime", "localtimestamp"];
-    let word = word.to_ascii_lowercase();
-    RESERVED.contains(&word.as_str()) || MORE.contains(&word.as_str())
+    types::keywords::class_of(word).0 == "R"
 }
 
 /// Refuses CREATE SCHEMA … AUTHORIZATION with a keyword that names no role.

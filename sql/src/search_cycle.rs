@@ -70,7 +70,7 @@ impl Reader<'_> {
     fn name(&mut self) -> Option<String> {
         match self.next()? {
             Token::Word(word) if word.quote_style.is_some() => Some(word.value.clone()),
-            Token::Word(word) => Some(word.value.to_lowercase()),
+            Token::Word(word) => Some(word.value.to_ascii_lowercase()),
             _ => None,
         }
     }

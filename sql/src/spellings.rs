@@ -13,6 +13,10 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> {
         storage_clauses(tokens)?;
     }
     for at in (0..tokens.len()).rev() {
+        if let Token::NationalStringLiteral(text) = &tokens[at].token {
+            let typed = [Token::make_word("bpchar", None), Token::SingleQuotedString(text.clone())];
+            Words::from(tokens, at).replace(0, 0, typed);
+        }
         if let Token::Word(word) = &tokens[at].token
             && word.quote_style.is_none()
             && let Some(rewrite) = rewrite_of(&word.value)
@@ -27,7 +31,10 @@ type Rewrite = fn(&mut Words<'_>);
 
 /// How what begins with a word is said otherwise.
 fn rewrite_of(word: &str) -> Option<Rewrite> {
-    const REWRITES: [(&str, Rewrite); 9] = [
+    const REWRITES: [(&str, Rewrite); 12] = [
+        ("grouping", grouping_members),
+        ("rollup", grouping_members),
+        ("cube", grouping_members),
         ("national", national_characters),
         ("nchar", national_characters),
         ("collation", collation_for),
@@ -172,7 +179,7 @@ fn storage_clauses(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> {
     let mut changes: Vec<(usize, usize, Option<Token>)> = left_out.iter().map(|(from, to)| (places[*from], places[*to], None)).collect();
     for at in spaced {
         if let (Some(Token::Word(space)), Some(Token::Word(name)), Some(end)) = (token(at), token(at + 2), places.get(at + 2)) {
-            let whole = format!("{}.{}", space.value.to_lowercase(), name.value.to_lowercase());
+            let whole = format!("{}.{}", space.value.to_ascii_lowercase(), name.value.to_ascii_lowercase());
             changes.push((places[at], *end, Some(Token::make_word(&whole, Some('"')))));
         }
     }
@@ -187,7 +194,7 @@ fn storage_clauses(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> {
 /// There are the tablespaces that every PostgreSQL has, and no others.
 fn known_tablespace(name: Option<&Token>) -> Result<(), Report> {
     let Some(Token::Word(word)) = name else { return Ok(()) };
-    let name = if word.quote_style.is_some() { word.value.clone() } else { word.value.to_lowercase() };
+    let name = if word.quote_style.is_some() { word.value.clone() } else { word.value.to_ascii_lowercase() };
     match name.as_str() {
         "pg_default" => Ok(()),
         "pg_global" => Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, "only shared relations can be placed in pg_global tablespace")),
@@ -199,7 +206,9 @@ fn known_tablespace(name: Option<&Token>) -> Result<(), Report> {
 fn national_characters(words: &mut Words<'_>) {
     if words.is(0, "national") && (words.is(1, "character") || words.is(1, "char") || words.is(1, "varchar")) {
         words.replace(0, 0, []);
-    } else if words.is(0, "nchar") && (words.is(1, "varying") || words.token(1) == Some(&Token::LParen)) {
+    } else if words.is(0, "nchar")
+        && (words.is(1, "varying") || matches!(words.token(1), Some(Token::LParen | Token::SingleQuotedString(_))))
+    {
         words.replace(0, 0, [keyword("CHARACTER")]);
     }
 }
@@ -265,6 +274,42 @@ fn read_only(words: &mut Words<'_>) {
 fn all_groups(words: &mut Words<'_>) {
     if words.are(&["group", "by", "all"]) && words.token(3).is_some() {
         words.replace(2, 2, []);
+    }
+}
+
+/// The members of GROUPING SETS within GROUPING SETS are the outer one's. A member that only begins with a bracket, as `(a + b) * 2`, is put in brackets.
+fn grouping_members(words: &mut Words<'_>) {
+    let open = if words.is(0, "grouping") { 2 } else { 1 };
+    if words.token(open) != Some(&Token::LParen) || open == 2 && !words.is(1, "sets") {
+        return;
+    }
+    let (mut members, mut start, mut depth) = (Vec::new(), words.places[open] + 1, 0_usize);
+    for at in start..words.tokens.len() {
+        match words.tokens[at].token {
+            Token::Comma if depth == 0 => members.push((std::mem::replace(&mut start, at + 1), at)),
+            Token::RParen if depth == 0 => {
+                members.push((start, at));
+                break;
+            }
+            Token::LParen | Token::LBracket => depth += 1,
+            Token::RParen | Token::RBracket => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+    for (start, end) in members.into_iter().rev() {
+        let Some(last) = significant(&words.tokens[start..end]).last().map(|(at, _)| start + at) else { continue };
+        let mut member = Words::from(words.tokens, start);
+        if open == 2
+            && member.are(&["grouping", "sets"])
+            && member.token(2) == Some(&Token::LParen)
+            && member.closing(member.places[2]) == Some(last)
+        {
+            member.tokens.remove(last);
+            member.replace(0, 2, []);
+        } else if member.token(0) == Some(&Token::LParen) && (member.closing(member.places[0]) != Some(last) || member.is(1, "select")) {
+            member.tokens.insert(end, TokenWithSpan::wrap(Token::RParen));
+            member.replace(0, 0, [Token::LParen, Token::LParen]);
+        }
     }
 }
 

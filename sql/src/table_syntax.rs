@@ -237,7 +237,7 @@ fn like_clauses(tokens: &mut Vec<TokenWithSpan>) {
 fn one_like(tokens: &mut Vec<TokenWithSpan>, at: usize) {
     let span = tokens[at].span;
     tokens[at].token = Token::make_word(LIKE_COLUMN, Some('"'));
-    let word = |t: &Token| if let Token::Word(w) = t { w.value.to_lowercase() } else { String::new() };
+    let word = |t: &Token| if let Token::Word(w) = t { w.value.to_ascii_lowercase() } else { String::new() };
     let mut end = at + 1;
     let mut options: Vec<Token> = Vec::new();
     let mut first = None;

@@ -17,4 +17,18 @@ INSERT INTO g VALUES
 
 CREATE TABLE h (id int PRIMARY KEY, k int, name text, score numeric(8,2), at date);
 
-INSERT INTO h VALUES (1, 1, 'north', 10.50, '2024-01-15'), (2, 2, 'south', 20.25, '2024-02-29'), (3, 2, 'east', NULL, NULL), (4, 4, 'west', -3.75, '1999-12-31'), (5, NULL, NULL, 0, '2024-03-01')
+INSERT INTO h VALUES (1, 1, 'north', 10.50, '2024-01-15'), (2, 2, 'south', 20.25, '2024-02-29'), (3, 2, 'east', NULL, NULL), (4, 4, 'west', -3.75, '1999-12-31'), (5, NULL, NULL, 0, '2024-03-01');
+
+CREATE TABLE hashed (x int PRIMARY KEY, y int, z int NOT NULL) PARTITION BY HASH (x) WITH (partitions = 16);
+
+INSERT INTO hashed VALUES (0, 1, 1), (1, 1, 2), (2, NULL, 2), (3, 3, 0), (5, 2, 5);
+
+CREATE TABLE ranged (x int, y int, z int UNIQUE, PRIMARY KEY (x, y)) PARTITION BY RANGE (x) SPLIT AT VALUES ((2), (3));
+
+INSERT INTO ranged VALUES (1, 1, NULL), (1, 2, 3), (2, 0, NULL), (2, 2, 2), (4, 3, 1);
+
+CREATE TABLE heap (x int, y int, z int);
+
+INSERT INTO heap VALUES (1, 2, 3), (NULL, NULL, NULL), (1, 2, 3), (3, NULL, 0), (2, 2, 1);
+
+CREATE TABLE vacant (x int PRIMARY KEY, y int, z int)

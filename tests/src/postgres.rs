@@ -37,7 +37,7 @@ impl Postgres {
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let mut command = as_owner(owner, &program("postgres"));
         command.arg("-D").arg(&data).args(["-p", &port.to_string(), "-h", "127.0.0.1"]);
-        for setting in ["unix_socket_directories=", "fsync=off", "full_page_writes=off", "timezone=UTC", "max_connections=100"] {
+        for setting in ["unix_socket_directories=", "fsync=off", "full_page_writes=off", "jit=off", "timezone=UTC", "max_connections=100"] {
             command.args(["-c", setting]);
         }
         let mut server = Self {

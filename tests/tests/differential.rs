@@ -21,10 +21,12 @@ use tests::differential::statement::Statement;
 use tests::differential::values::Values;
 use tests::number_from_environment;
 use tests::partita::Partita;
+use tests::partita_clauses::without_partita_clauses;
 use tests::postgres::Postgres;
 
 const SLICE: u64 = 40;
 const FIRST_SEED: u64 = 1;
+const WORKERS: u32 = 3;
 /// How many connections send statements to Partita at a time.
 const CONNECTIONS: usize = 2;
 /// What PostgreSQL may take for a statement.
@@ -40,22 +42,21 @@ fn postgresql_and_partita_answer_alike() {
     let expected_at = postgres.create_database("differential");
     Client::connect(&expected_at).unwrap().execute(STATEMENT_TIMEOUT).unwrap();
     let directory = tempfile::Builder::new().prefix("partita-differential-").tempdir().unwrap();
-    let partita = Partita::start(directory.path(), 1).unwrap();
-    for address in [&expected_at, partita.address()] {
-        let mut client = Client::connect(address).unwrap();
-        for sql in tables(&values) {
-            client.execute(&sql).unwrap_or_else(|error| panic!("{sql}: {error}"));
-        }
+    let partita = Partita::start(directory.path(), WORKERS).unwrap();
+    let (mut expected, mut found) = (Client::connect(&expected_at).unwrap(), Client::connect(partita.address()).unwrap());
+    for sql in tables(&values) {
+        expected.execute(&without_partita_clauses(&sql)).and_then(|_| found.execute(&sql)).unwrap_or_else(|error| panic!("{sql}: {error}"));
     }
-    let signatures = Signatures::read(&mut Client::connect(&expected_at).unwrap(), &values);
+    let signatures = Signatures::read(&mut expected, &values);
     let all = statements(&Source { values: &values, signatures: &signatures, seed });
     let chosen = if update { all.iter().collect() } else { slice(&all, seed) };
     let report = compare(&chosen, &expected_at, partita.address());
-    assert!(!partita.process.log_end().contains("panicked at"), "the server has panicked:\n{}", partita.process.log_end());
+    let log = partita.process.log_end();
     partita.stop();
 
     let known = Known::read();
     tell(&report, &known);
+    assert!(!log.contains("panicked at"), "the server has panicked:\n{log}");
     if update {
         let path = tests::workspace_directory().join("docs/compatibility.md");
         let document = std::fs::read_to_string(&path).unwrap();

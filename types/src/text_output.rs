@@ -55,6 +55,7 @@ pub fn write_field(field: &Field<'_>, ty: SqlType, settings: &FormatSettings, ou
         Field::Int8(v) => put_integer(*v, out),
         Field::Float4(v) => format_float4(*v, settings.extra_float_digits, out),
         Field::Float8(v) => format_float8(*v, settings.extra_float_digits, out),
+        Field::Unscaled(Numeric::UNSCALED_NAN) => out.extend_from_slice(b"NaN"),
         Field::Unscaled(v) => {
             let scale = ty.numeric_precision_scale().map_or(0, |(_, scale)| scale);
             put_unscaled(*v, usize::try_from(scale).unwrap_or(0), out);

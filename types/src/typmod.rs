@@ -72,13 +72,7 @@ fn fit_numeric(number: Numeric, ty: SqlType) -> Result<Numeric, ValueError> {
     let Some((precision, scale)) = ty.numeric_precision_scale() else { return Ok(number) };
     let value = match number {
         Numeric::Finite(value) => value,
-        Numeric::NaN if !ty.is_decimal128() => return Ok(Numeric::NaN),
-        Numeric::NaN => {
-            return Err(ValueError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                format!("NaN in a column of type {} is not supported", ty.element().display_name()),
-            ));
-        }
+        Numeric::NaN => return Ok(Numeric::NaN),
         Numeric::Infinity | Numeric::NegativeInfinity => {
             return Err(overflow(format!("A field with precision {precision}, scale {scale} cannot hold an infinite value.")));
         }

@@ -10,11 +10,8 @@ use types::format_settings::FormatSettings;
 use types::{binary, settings_text, text_input, text_output};
 
 /// What is deliberately not as in PostgreSQL, with the reason.
-const DIFFERENT: &[(&str, &str, &str)] = &[
-    ("numeric(5,2)", "NaN", "Decimal128 has no NaN"),
-    ("integer[]", "{{1,2},{3,4}}", "arrays have one dimension"),
-    ("timestamp", "294246-12-31 23:59:59.999999", ""),
-];
+const DIFFERENT: &[(&str, &str, &str)] =
+    &[("integer[]", "{{1,2},{3,4}}", "arrays have one dimension"), ("timestamp", "294246-12-31 23:59:59.999999", "")];
 
 fn settings(text: &str) -> FormatSettings {
     let mut out = FormatSettings::default();

@@ -280,7 +280,7 @@ pub(super) fn default_text(expr: &Expr, name: &str, ty: SqlType, around: &Surrou
 }
 
 fn refuse_subquery(expr: &datafusion::logical_expr::Expr, place: &str) -> Result<(), Report> {
-    match sql::has_subquery(expr) {
+    match functions::effects::has_subquery(expr) {
         true => Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot use subquery in {place}"))),
         false => Ok(()),
     }

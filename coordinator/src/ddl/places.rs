@@ -74,7 +74,7 @@ impl Tokens {
     }
 
     fn is_call(&self, at: usize, is_it: impl Fn(&str) -> bool) -> bool {
-        self.0[at + 1].token == Token::LParen && matches!(&self.0[at].token, Token::Word(word) if is_it(&word.value.to_lowercase()))
+        self.0[at + 1].token == Token::LParen && matches!(&self.0[at].token, Token::Word(word) if is_it(&word.value.to_ascii_lowercase()))
     }
 
     /// What ALTER TABLE finds at once: types that are not there, and what is wrong with USING.
@@ -98,7 +98,7 @@ impl Tokens {
         let last = name.rsplit('.').next().unwrap_or(name);
         let is_it = |token: &TokenWithSpan| match &token.token {
             Token::Word(word) if word.quote_style.is_some() => word.value == last,
-            Token::Word(word) => word.value.to_lowercase() == last,
+            Token::Word(word) => word.value.to_ascii_lowercase() == last,
             _ => false,
         };
         // `CREATE TABLE name`: that is the name of what is defined.

@@ -305,7 +305,7 @@ impl Words {
         let natural = significant.iter().any(|t| matches!(t, Token::Word(w) if w.value.eq_ignore_ascii_case("natural")));
         let names = significant.into_iter().filter_map(|t| match t {
             Token::Word(word) if word.quote_style.is_some() => Some(word.value),
-            Token::Word(word) => Some(word.value.to_lowercase()),
+            Token::Word(word) => Some(word.value.to_ascii_lowercase()),
             _ => None,
         });
         Self { names: names.collect(), star: star || natural }

@@ -109,7 +109,7 @@ fn command(tag: &str) -> Result<Option<StatementResult>, Report> {
 }
 
 fn name_of(ident: &Ident) -> String {
-    if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() }
+    if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_ascii_lowercase() }
 }
 
 fn require_block(session: &Session, what: &str) -> Result<(), Report> {

@@ -174,7 +174,7 @@ fn kind(tree: &Statement) -> String {
 }
 
 pub(crate) fn setting_name(name: &ObjectName) -> String {
-    let parts: Vec<String> = name.0.iter().map(|p| p.as_ident().map_or_else(|| p.to_string(), |i| i.value.to_lowercase())).collect();
+    let parts: Vec<String> = name.0.iter().map(|p| p.as_ident().map_or_else(|| p.to_string(), |i| i.value.to_ascii_lowercase())).collect();
     parts.join(".")
 }
 
@@ -302,7 +302,7 @@ fn value_text(value: &Expr) -> String {
 }
 
 fn shown_name(variable: &[Ident]) -> String {
-    let words: Vec<String> = variable.iter().map(|i| i.value.to_lowercase()).collect();
+    let words: Vec<String> = variable.iter().map(|i| i.value.to_ascii_lowercase()).collect();
     match words.join(" ").as_str() {
         "time zone" => "timezone".into(),
         "transaction isolation level" => "transaction_isolation".into(),
@@ -332,7 +332,7 @@ fn channel_name(ident: &Ident) -> String {
 }
 
 fn name_of(ident: &Ident) -> String {
-    if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() }
+    if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_ascii_lowercase() }
 }
 
 fn prepare(

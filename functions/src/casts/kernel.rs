@@ -71,6 +71,7 @@ fn run(call: &Call<'_>, args: &ScalarFunctionArgs, explicit: bool) -> DataFusion
 fn fast(call: &Call<'_>, array: &ArrayRef, from: SqlType, to: SqlType) -> Option<ArrayRef> {
     let exact = CastOptions { safe: false, ..CastOptions::default() };
     match (array.data_type(), to.arrow()) {
+        (DataType::Decimal128(..), _) if array.as_primitive::<Decimal128Type>().values().contains(&Numeric::UNSCALED_NAN) => None,
         (DataType::Int16 | DataType::Int32 | DataType::Int64, target @ (DataType::Int16 | DataType::Int32))
         | (DataType::Int16 | DataType::Int32 | DataType::Int64, target @ DataType::Decimal128(..))
         | (DataType::Decimal128(..), target @ DataType::Decimal128(..)) => cast_with_options(array, &target, &exact).ok(),

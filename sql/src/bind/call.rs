@@ -7,24 +7,21 @@ use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::Expr;
 use functions::error::FunctionError;
-use functions::resolve::{self, AggregateCall, SortKey};
+use functions::resolve::{self};
 use functions::routines::Routine;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{
     BinaryOperator, CeilFloorKind, DateTimeField, DuplicateTreatment, Expr as Tree, Function, FunctionArg, FunctionArgExpr,
-    FunctionArgOperator, FunctionArgumentClause, FunctionArguments, ObjectName, OrderByExpr, TrimWhereField,
+    FunctionArgOperator, FunctionArgumentClause, FunctionArguments, ObjectName, TrimWhereField,
 };
 
 use super::Binder;
 use super::environment::Environment;
-use super::query::direction;
 use super::routines::GivenArguments;
-use super::row_order::tells_order;
-use super::scope::{Scope, folded};
-use super::select::{SET, placeholder, result_column};
+use super::scope::folded;
+use super::select::{SET, placeholder};
 use crate::dialect::VARIADIC;
 use crate::error::{BindError, Result};
 use crate::rewrites::ROW_VALUE;
@@ -48,23 +45,6 @@ pub(crate) fn function_name(name: &ObjectName) -> Result<String> {
             Err(BindError::new(SqlState::UNDEFINED_FUNCTION, format!("function {shown} does not exist")))
         }
     }
-}
-
-/// Whether an expression reads the row of a query, be it in a subquery.
-fn names_row_of(expr: &Expr, scope: &Scope) -> bool {
-    let is_own = |reference: &Expr| match reference {
-        Expr::OuterReferenceColumn(_, column) => scope.columns().any(|c| c.value.expr == Expr::Column(column.clone())),
-        _ => false,
-    };
-    let reads = |part: &Expr| match part {
-        Expr::Column(_) => true,
-        Expr::ScalarSubquery(subquery) => subquery.outer_ref_columns.iter().any(is_own),
-        Expr::Exists(exists) => exists.subquery.outer_ref_columns.iter().any(is_own),
-        Expr::InSubquery(within) => within.subquery.outer_ref_columns.iter().any(is_own),
-        Expr::SetComparison(comparison) => comparison.subquery.outer_ref_columns.iter().any(is_own),
-        _ => false,
-    };
-    expr.exists(|part| Ok(reads(part))).unwrap_or(true)
 }
 
 /// `name(row)` is `(row).name` where there is no such function.
@@ -123,10 +103,8 @@ impl Binder<'_> {
         if let ("row", FunctionArguments::List(list)) = (name.as_str(), &function.args) {
             return Ok(super::rows::constructor(self.row_arguments(&list.args, env)?));
         }
-        let sets = || env.collected.map_or(0, |collected| collected.sets.borrow().len());
-        let sets_before = sets();
         let given = self.given_arguments(function, env)?;
-        if name == "coalesce" && sets() > sets_before {
+        if name == "coalesce" && given.positional.iter().any(|arg| super::select::has_set(&arg.expr)) {
             return Err(super::expression::sets_not_allowed("COALESCE"));
         }
         if !routines.is_empty()
@@ -190,7 +168,7 @@ impl Binder<'_> {
     }
 
     /// Arguments of a plain call.
-    fn arguments(&self, name: &str, function: &Function, env: &Environment<'_>) -> Result<(Vec<TypedExpr>, bool)> {
+    pub(super) fn arguments(&self, name: &str, function: &Function, env: &Environment<'_>) -> Result<(Vec<TypedExpr>, bool)> {
         self.given_arguments(function, env)?.arranged(name)
     }
 
@@ -291,165 +269,13 @@ impl Binder<'_> {
             _ => return Err(BindError::unsupported(format!("the set-returning function {name} in the select list"))),
         };
         let mut sets = collected.sets.borrow_mut();
-        sets.push(set);
-        Ok(TypedExpr::new(placeholder(SET, sets.len() - 1), ty))
-    }
-
-    fn aggregate(&self, name: &str, function: &Function, env: &Environment<'_>) -> Result<TypedExpr> {
-        if let Some(outer) = self.outer_aggregate(name, function, env)? {
-            return Ok(outer);
-        }
-        let collected = env.collected.filter(|_| env.aggregates_allowed).ok_or_else(|| {
-            let message = match env.clause {
-                "aggregate" | DIRECT_ARGUMENTS => "aggregate function calls cannot be nested".to_owned(),
-                clause => format!("aggregate functions are not allowed in {clause}"),
-            };
-            BindError::new(SqlState::GROUPING_ERROR, message)
-        })?;
-        let inside = env.inside("aggregate", false, false);
-        let mut call = self.aggregate_call(name, function, &inside)?;
-        if call.order_by.is_empty() && !call.distinct && tells_order(name) {
-            call.order_by.extend(collected.row_order.clone());
-        }
-        if name == "count" && call.args.is_empty() && !call.star {
-            let message = "count(*) must be used to call a parameterless aggregate function";
-            return Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, message));
-        }
-        env.absorb(&inside);
-        if call.within_group {
-            collected.direct_arguments.borrow_mut().extend(call.args.iter().map(|arg| arg.expr.clone()));
-        }
-        let bound = resolve::aggregate(&self.cx(), call)?;
-        // What the aggregate is wrapped in (a cast, say) stays around the column that stands for it.
-        let expr = take_aggregates(bound.expr.clone(), &collected.aggregates)?;
-        Ok(TypedExpr { expr, ..bound })
-    }
-
-    /// `GROUPING(…)`: which of the arguments the row's grouping set leaves out.
-    fn grouping_call(&self, function: &Function, env: &Environment<'_>) -> Result<TypedExpr> {
-        let collected = env
-            .collected
-            .filter(|_| env.aggregates_allowed)
-            .ok_or_else(|| BindError::new(SqlState::GROUPING_ERROR, format!("grouping operations are not allowed in {}", env.clause)))?;
-        let (args, _) = self.arguments("grouping", function, &env.inside("GROUPING", false, false))?;
-        let args = args.into_iter().map(|a| a.expr).collect();
-        let call = Expr::AggregateFunction(datafusion::logical_expr::expr::AggregateFunction::new_udf(
-            datafusion::functions_aggregate::grouping::grouping_udaf(),
-            args,
-            false,
-            None,
-            Vec::new(),
-            None,
-        ));
-        Ok(TypedExpr::new(take_aggregates(call, &collected.aggregates)?, Scalar::Int4))
-    }
-
-    /// An aggregate whose arguments name columns of an enclosing query alone is that query's.
-    fn outer_aggregate(&self, name: &str, function: &Function, env: &Environment<'_>) -> Result<Option<TypedExpr>> {
-        let mut enclosing = env.outer;
-        while let Some(outer) = enclosing {
-            enclosing = outer.outer;
-            let Some(collected) = outer.collected.filter(|_| outer.aggregates_allowed) else { continue };
-            let inside = Environment::new(env.scope, env.outer, env.ctes, "aggregate");
-            let Ok(call) = self.aggregate_call(name, function, &inside) else { return Ok(None) };
-            let references = inside.outer_references.borrow();
-            let is_of_outer = |reference: &Expr| match reference {
-                Expr::OuterReferenceColumn(_, column) => outer.scope.columns().any(|c| c.value.expr == Expr::Column(column.clone())),
-                _ => false,
-            };
-            // What stands before WITHIN GROUP does not tell whose the aggregate is.
-            let args = call.args.iter().filter(|_| !call.within_group).chain(call.order_by.iter().map(|key| &key.expr));
-            let names_own = args.map(|arg| &arg.expr).chain(&call.filter).any(|part| names_row_of(part, env.scope));
-            if names_own || references.is_empty() || !references.iter().all(is_of_outer) {
-                continue;
-            }
-            let there = outer.inside("aggregate", false, false);
-            let bound = resolve::aggregate(&self.cx(), self.aggregate_call(name, function, &there)?)?;
-            let expr = take_aggregates(bound.expr.clone(), &collected.aggregates)?;
-            let arrow = bound.arrow();
-            let Expr::Column(column) = expr else { return Ok(None) };
-            let field = arrow::datatypes::Field::new(column.name.clone(), arrow, true);
-            let reference = Expr::OuterReferenceColumn(Arc::new(field), column);
-            env.note_references([reference.clone()]);
-            return Ok(Some(TypedExpr { expr: reference, ..bound }));
-        }
-        Ok(None)
-    }
-
-    pub(super) fn aggregate_call(&self, name: &str, function: &Function, env: &Environment<'_>) -> Result<AggregateCall> {
-        let mut call = AggregateCall {
-            name: name.to_owned(),
-            args: Vec::new(),
-            star: false,
-            distinct: false,
-            order_by: Vec::new(),
-            filter: None,
-            within_group: !function.within_group.is_empty(),
-        };
-        if let FunctionArguments::List(list) = &function.args {
-            call.distinct = matches!(list.duplicate_treatment, Some(DuplicateTreatment::Distinct));
-            if let [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)] = list.args.as_slice() {
-                if list.duplicate_treatment.is_some() {
-                    return Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"*\""));
-                }
-                call.star = true;
-            } else {
-                call.args = if call.within_group {
-                    let direct = env.inside(DIRECT_ARGUMENTS, false, false);
-                    let args = self.function_arguments(&list.args, &direct)?;
-                    env.absorb(&direct);
-                    args
-                } else {
-                    self.function_arguments(&list.args, env)?
-                };
-            }
-            for clause in &list.clauses {
-                match clause {
-                    FunctionArgumentClause::OrderBy(_) if call.within_group => {
-                        return Err(BindError::new(SqlState::SYNTAX_ERROR, "cannot use multiple ORDER BY clauses with WITHIN GROUP"));
-                    }
-                    FunctionArgumentClause::OrderBy(items) => {
-                        call.order_by = self.sort_keys(items, env)?;
-                        self.check_distinct_order(&call, items)?;
-                    }
-                    other => return Err(BindError::unsupported(format!("{other} in an aggregate"))),
-                }
-            }
-        }
-        if call.within_group {
-            call.order_by = self.sort_keys(&function.within_group, env)?;
-        }
-        if let Some(filter) = &function.filter {
-            let inside = env.inside("FILTER", false, false);
-            call.filter = Some(self.condition(filter, &inside, "FILTER")?);
-            env.absorb(&inside);
-        }
-        Ok(call)
-    }
-
-    /// An aggregate of DISTINCT values has an order of these alone.
-    fn check_distinct_order(&self, call: &AggregateCall, items: &[OrderByExpr]) -> Result<()> {
-        if !call.distinct {
-            return Ok(());
-        }
-        let keys = call.args.iter().map(|arg| Ok(resolve::sort_key_expr(&self.cx(), arg.clone())?)).collect::<Result<Vec<_>>>()?;
-        let is_argument = |order: &SortKey| keys.iter().any(|key| key.expr == order.expr.expr && key.ty.scalar == order.expr.ty.scalar);
-        match call.order_by.iter().position(|order| !is_argument(order)) {
-            Some(at) => {
-                let message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
-                Err(self.at_beginning(&items[at].expr, BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message)))
-            }
-            None => Ok(()),
-        }
-    }
-
-    pub(super) fn sort_keys(&self, items: &[OrderByExpr], env: &Environment<'_>) -> Result<Vec<SortKey>> {
-        let key = |item: &OrderByExpr| {
-            let (descending, nulls_first) = direction(item)?;
-            let value = resolve::settle_unknown(&self.cx(), self.expression(&item.expr, env)?)?;
-            Ok(SortKey { expr: resolve::sort_key_expr(&self.cx(), value)?, descending, nulls_first })
-        };
-        items.iter().map(key).collect()
+        let collation = set.expr.collation;
+        // A call that stands in the list and in GROUP BY or ORDER BY is one call.
+        let at = sets.iter().position(|known| known.expr == set.expr && !set.expr.expr.is_volatile()).unwrap_or_else(|| {
+            sets.push(set);
+            sets.len() - 1
+        });
+        Ok(TypedExpr::new(placeholder(SET, at), ty).collated(collation))
     }
 
     /// EXTRACT, POSITION, SUBSTRING, TRIM, OVERLAY, CEIL, FLOOR, IS NORMALIZED.
@@ -512,7 +338,9 @@ impl Binder<'_> {
         resolve::call(&self.cx(), name, args, false).map_err(|error| {
             let report = error.report();
             let message = match is_plain {
-                false if report.sqlstate == SqlState::UNDEFINED_FUNCTION => report.message.replacen("function ", "function pg_catalog.", 1),
+                false if matches!(report.sqlstate, SqlState::UNDEFINED_FUNCTION | SqlState::AMBIGUOUS_FUNCTION) => {
+                    report.message.replacen("function ", "function pg_catalog.", 1)
+                }
                 _ => report.message.clone(),
             };
             self.at_beginning(tree, Report { message, ..report }.into())
@@ -527,15 +355,14 @@ impl Binder<'_> {
     }
 }
 
-/// The clause of an ordered-set aggregate's arguments that are the same for all rows of a group.
-pub(super) const DIRECT_ARGUMENTS: &str = "direct arguments";
-
 /// Refuses what only aggregates have in the call of another function.
 fn refuse_aggregate_clauses(name: &str, function: &Function) -> Result<()> {
     let list = if let FunctionArguments::List(list) = &function.args { Some(list) } else { None };
     let is_distinct = list.is_some_and(|list| matches!(list.duplicate_treatment, Some(DuplicateTreatment::Distinct)));
     let is_ordered = list.is_some_and(|list| list.clauses.iter().any(|clause| matches!(clause, FunctionArgumentClause::OrderBy(_))));
+    let star = format!("{name}(*)");
     let clauses = [
+        (list.is_some_and(|list| list.args == [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]), star.as_str()),
         (is_distinct, "DISTINCT"),
         (!function.within_group.is_empty(), "WITHIN GROUP"),
         (is_ordered, "ORDER BY"),
@@ -557,21 +384,4 @@ fn is_named(arg: &FunctionArg) -> bool {
         FunctionArg::Unnamed(_) => false,
         FunctionArg::Named { .. } | FunctionArg::ExprNamed { .. } => true,
     }
-}
-
-/// Moves the aggregates of an expression to the list; columns stand for them.
-pub(crate) fn take_aggregates(expr: Expr, list: &std::cell::RefCell<Vec<Expr>>) -> Result<Expr> {
-    use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-    let taken = expr.transform_down(|e| {
-        if !matches!(e, Expr::AggregateFunction(_)) {
-            return Ok(Transformed::no(e));
-        }
-        let column = Expr::Column(result_column(&e));
-        let mut list = list.borrow_mut();
-        if !list.contains(&e) {
-            list.push(e);
-        }
-        Ok(Transformed::new(column, true, TreeNodeRecursion::Jump))
-    })?;
-    Ok(taken.data)
 }

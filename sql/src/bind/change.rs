@@ -152,7 +152,7 @@ impl Binder<'_> {
             table = view.scope_table(table, &own, alias.is_some())?;
             plan = view.shown(self, plan, &own)?;
         }
-        let mut target = Target { info, plan, own, view, scope: Scope { tables: vec![table], merged: Vec::new() }, identity };
+        let mut target = Target { info, plan, own, view, scope: Scope { tables: vec![table] }, identity };
         if !others.is_empty() {
             let source = self.sources(others, None, ctes)?;
             target.scope.append(source.scope)?;
@@ -212,7 +212,11 @@ impl Binder<'_> {
         returning: Option<&[SelectItem]>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<(Option<BoundReturning>, Relation)> {
-        let mut others = scope.tables[1..].to_vec();
+        // The columns that USING has made are given to RETURNING like those of any table.
+        let apart = |item: &ScopeTable| {
+            [ScopeTable { columns: item.joined.clone(), ..ScopeTable::default() }, ScopeTable { joined: Vec::new(), ..item.clone() }]
+        };
+        let mut others: Vec<ScopeTable> = scope.tables[1..].iter().flat_map(apart).collect();
         let is_joined = !others.is_empty();
         let mut shown = row_scope("t", &scope.tables[0].name, info);
         for table in &mut shown.tables {

@@ -23,6 +23,8 @@ pub(crate) enum CteBody<'a> {
     Query { query: &'a Query, recursive: bool },
     /// A query that is carried out by itself: its rows, under this name.
     Part { rows: String, columns: Vec<Output> },
+    /// A query whose rows are kept in this array.
+    Kept(Box<functions::typed_expr::TypedExpr>),
     /// A change without RETURNING: it has no rows.
     Silent,
     /// Inside a recursive query: its working table, under this name in the plan.

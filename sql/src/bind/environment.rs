@@ -2,9 +2,11 @@
 
 use std::cell::{Cell, RefCell};
 
+use datafusion::common::Column;
 use datafusion::logical_expr::Expr;
 use functions::resolve::{Exclusion, SetReturning, SortKey};
-use sqlparser::ast::WindowSpec;
+use functions::typed_expr::TypedExpr;
+use sqlparser::ast::{Expr as Tree, WindowSpec};
 
 use super::ctes::Ctes;
 use super::scope::Scope;
@@ -18,6 +20,12 @@ pub(crate) struct Collected {
     pub(crate) sets: RefCell<Vec<SetReturning>>,
     /// What aggregates take once for a group, which the groups must decide.
     pub(crate) direct_arguments: RefCell<Vec<Expr>>,
+    /// Values of groups and windows that subqueries name, each with the column that it gets.
+    pub(crate) exported: RefCell<Vec<(Column, Expr)>>,
+    /// The items of the select list that have subqueries, which get other names in the plan each time that they are bound.
+    pub(crate) with_subqueries: RefCell<Vec<(Tree, TypedExpr)>>,
+    /// There is a GROUP BY.
+    pub(crate) has_groups: bool,
     /// The order in which FROM gives the rows, for the aggregates that tell it.
     pub(crate) row_order: Option<SortKey>,
 }
@@ -47,8 +55,6 @@ pub(crate) struct Environment<'e> {
     pub(crate) scope: &'e Scope,
     /// The enclosing query's, for correlated references.
     pub(crate) outer: Option<&'e Environment<'e>>,
-    /// References out of this query, to any enclosing one.
-    pub(crate) outer_references: RefCell<Vec<Expr>>,
     pub(crate) ctes: Option<&'e Ctes<'e>>,
     /// The clause, for messages: `WHERE`, `GROUP BY`, `JOIN conditions`, …
     pub(crate) clause: &'static str,
@@ -67,7 +73,6 @@ impl<'e> Environment<'e> {
         Self {
             scope,
             outer,
-            outer_references: RefCell::default(),
             ctes,
             clause,
             collected: None,
@@ -89,7 +94,6 @@ impl<'e> Environment<'e> {
         Environment {
             scope: self.scope,
             outer: self.outer,
-            outer_references: RefCell::default(),
             ctes: self.ctes,
             clause,
             collected: self.collected,
@@ -101,17 +105,9 @@ impl<'e> Environment<'e> {
         }
     }
 
-    /// Takes over the outward references that were found in a part of this query.
-    pub(crate) fn absorb(&self, part: &Environment<'_>) {
-        self.note_references(part.outer_references.borrow().iter().cloned());
-    }
-
-    pub(crate) fn note_references(&self, references: impl IntoIterator<Item = Expr>) {
-        let mut mine = self.outer_references.borrow_mut();
-        for reference in references {
-            if !mine.contains(&reference) {
-                mine.push(reference);
-            }
-        }
+    /// Whether a column of a plan is one of this query's.
+    pub(crate) fn has_column(&self, column: &Column) -> bool {
+        let exports = |collected: &Collected| collected.exported.borrow().iter().any(|(exported, _)| exported == column);
+        self.scope.tables.iter().any(|item| item.has_column(column)) || self.collected.is_some_and(exports)
     }
 }

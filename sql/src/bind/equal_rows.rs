@@ -93,6 +93,7 @@ impl Binder<'_> {
     /// The rows of `left` that have, or have not, an equal one in `right`; with `all`, one for each.
     fn matched(&self, left: Relation, right: Relation, join: JoinType, all: bool) -> Result<Relation> {
         let columns = left.columns.clone();
+        let (left, right) = (self.with_a_column(left)?, self.with_a_column(right)?);
         let left = if all { left } else { self.distinct(left)? };
         let (left, left_keys) = self.with_keys(left, all)?;
         let (right, right_keys) = self.with_keys(right, all)?;
@@ -100,6 +101,15 @@ impl Binder<'_> {
             .join_detailed(right, join, (left_keys, right_keys), None, NullEquality::NullEqualsNull)?
             .build()?;
         self.renamed(plan, columns)
+    }
+
+    /// Rows without columns are all equal: they get one that says so.
+    fn with_a_column(&self, relation: Relation) -> Result<Relation> {
+        if !relation.columns.is_empty() {
+            return Ok(relation);
+        }
+        let value = TypedExpr::new(datafusion::logical_expr::lit(true), common::types::Scalar::Bool);
+        self.project(relation.plan, vec![Output { name: String::new(), value, origin: None }])
     }
 
     /// The rows with their keys behind them; when `numbered`, the number among its equals belongs to a row's key.

@@ -207,15 +207,16 @@ impl Binder<'_> {
 
     fn case(&self, operand: Option<&Tree>, conditions: &[CaseWhen], otherwise: Option<&Tree>, env: &Environment<'_>) -> Result<TypedExpr> {
         let cx = self.cx();
-        let sets = || env.collected.map_or(0, |collected| collected.sets.borrow().len());
-        let sets_before = sets();
         let operand = operand.map(|tree| self.expression(tree, env)).transpose()?;
+        let operand = operand.map(|value| resolve::settle_unknown(&cx, value)).transpose()?;
+        let mut compared: Vec<TypedExpr> = operand.iter().cloned().collect();
         let mut whens = Vec::with_capacity(conditions.len());
         let mut results = Vec::with_capacity(conditions.len() + 1);
         for when in conditions {
             whens.push(match &operand {
                 Some(operand) => {
                     let value = self.expression(&when.condition, env)?;
+                    compared.push(value.clone());
                     let equal = self.operator("=", operand.clone(), value);
                     equal.map_err(|error| self.at_beginning(&when.condition, error))?.expr
                 }
@@ -226,7 +227,7 @@ impl Binder<'_> {
         if let Some(otherwise) = otherwise {
             results.push(self.expression(otherwise, env)?);
         }
-        if sets() > sets_before {
+        if whens.iter().chain(results.iter().map(|result| &result.expr)).any(super::select::has_set) {
             return Err(sets_not_allowed("CASE"));
         }
         // PostgreSQL looks at ELSE first when it chooses the type.
@@ -242,15 +243,22 @@ impl Binder<'_> {
         for result in results {
             cast.push(resolve::cast(&cx, result, ty, CastContext::Implicit)?);
         }
-        let otherwise = if otherwise.is_some() { cast.pop() } else { None };
         let collation = common_collation(&cast)?;
+        let otherwise = if otherwise.is_some() { cast.pop() } else { None };
+        // What answers something else each time is computed once, and looked up among the values.
+        let mut once = None;
+        if operand.is_some_and(|value| value.expr.is_volatile()) {
+            let keys = resolve::unify(&cx, compared, "CASE")?.0.into_iter().map(|value| Ok(resolve::group_key_expr(&cx, value)?.expr));
+            whens = keys.collect::<Result<_>>()?;
+            once = Some(Box::new(whens.remove(0)));
+        }
         let model = cast.first().cloned();
         let when_then_expr = whens.into_iter().zip(cast).map(|(w, r)| (Box::new(w), Box::new(r.expr))).collect();
         let otherwise = match otherwise {
             Some(otherwise) => otherwise.expr,
             None => resolve::literal(&Datum::Null, ty).expr,
         };
-        let expr = Expr::Case(Case { expr: None, when_then_expr, else_expr: Some(Box::new(otherwise)) });
+        let expr = Expr::Case(Case { expr: once, when_then_expr, else_expr: Some(Box::new(otherwise)) });
         Ok(match model {
             Some(model) => TypedExpr { expr, ty, collation, ..model },
             None => TypedExpr::new(expr, ty),
@@ -333,6 +341,9 @@ impl Binder<'_> {
 
     fn column(&self, ident: &Ident, env: &Environment<'_>) -> Result<TypedExpr> {
         let name = folded(ident);
+        if name == "default" && ident.quote_style.is_none() {
+            return Err(self.error_at(ident, BindError::new(SqlState::SYNTAX_ERROR, "DEFAULT is not allowed in this context")));
+        }
         let found = self.find(env, |scope| Ok(scope.column(&name)?.cloned()));
         let found = found.and_then(|found| self.or_variable(found, std::slice::from_ref(&name))).map_err(|e| self.error_at(ident, e))?;
         match found {
@@ -361,7 +372,11 @@ impl Binder<'_> {
         let (schema, table, column) = match names.as_slice() {
             [table, column] => (None, table, column),
             [schema, table, column] => (Some(schema.as_str()), table, column),
-            [_, schema, table, column] => (Some(schema.as_str()), table, column),
+            [database, schema, table, column] if **database == *self.settings.database => (Some(schema.as_str()), table, column),
+            [_, _, _, _] => {
+                let message = format!("cross-database references are not implemented: {}", names.join("."));
+                return Err(self.error_at(&parts[0], BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message)));
+            }
             _ => {
                 return Err(BindError::new(
                     SqlState::SYNTAX_ERROR,
@@ -371,7 +386,8 @@ impl Binder<'_> {
         };
         let mut table_found = false;
         let found = self.find(env, |scope| {
-            let Some(item) = scope.table(schema, table)? else { return Ok(None) };
+            // The nearest item of the name hides those further out, with or without the column.
+            let Some(item) = scope.table(schema, table)?.filter(|_| !table_found) else { return Ok(None) };
             table_found = true;
             Ok(item.column(column)?.cloned())
         });
@@ -404,8 +420,7 @@ impl Binder<'_> {
         while let Some(enclosing) = outer {
             if let Some(column) = look(enclosing.scope)? {
                 self.note_read(&column);
-                let reference = super::subquery::outer_reference(&column);
-                env.note_references([reference.clone()]);
+                let reference = super::outer_references::outer_reference(&column);
                 return Ok(Some(TypedExpr { expr: reference, ..column.value }));
             }
             outer = enclosing.outer;

@@ -67,7 +67,7 @@ fn settled(plan: LogicalPlan, tells: bool) -> PlanResult<LogicalPlan> {
 fn with_harmless_within(plan: LogicalPlan) -> PlanResult<LogicalPlan> {
     let LogicalPlan::Filter(filter) = &plan else { return Ok(plan) };
     let Some(inner) = within(&filter.input) else { return Ok(plan) };
-    let is_harmless = |expr: &Expr| !tells(expr) && !super::has_subquery(expr) && !expr.contains_outer();
+    let is_harmless = |expr: &Expr| !tells(expr) && !functions::effects::has_subquery(expr) && !expr.contains_outer();
     let (harmless, others): (Vec<Expr>, Vec<Expr>) = split_conjunction_owned(filter.predicate.clone()).into_iter().partition(is_harmless);
     let Some(harmless) = conjunction(harmless) else { return Ok(plan) };
     let fence = fenced(LogicalPlan::Filter(Filter::try_new(harmless, Arc::clone(inner))?))?;
@@ -83,14 +83,7 @@ fn node_tells(plan: &LogicalPlan) -> PlanResult<bool> {
     plan.apply_expressions(|expr| {
         found |= tells(expr);
         expr.apply(|part| {
-            let subquery = match part {
-                Expr::ScalarSubquery(subquery) => Some(subquery),
-                Expr::Exists(exists) => Some(&exists.subquery),
-                Expr::InSubquery(within) => Some(&within.subquery),
-                Expr::SetComparison(comparison) => Some(&comparison.subquery),
-                _ => None,
-            };
-            found |= subquery.is_some_and(|subquery| plan_tells(&subquery.subquery));
+            found |= functions::effects::subquery_of(part).is_some_and(|subquery| plan_tells(&subquery.subquery));
             Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
         })
     })?;

@@ -1,4 +1,4 @@
-//! FROM items and joins.
+//! FROM items.
 
 use std::sync::Arc;
 
@@ -7,27 +7,23 @@ use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use datafusion::common::{Column, JoinType, TableReference};
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Subquery, TableScanBuilder, lit};
+use datafusion::common::{Column, TableReference};
+use datafusion::logical_expr::{Expr, LogicalPlan, TableScanBuilder};
 use functions::collation::Derivation;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    Join, JoinConstraint, JoinOperator, ObjectName, Query, SetExpr, TableAlias, TableFactor, TableSampleKind, TableWithJoins,
-};
+use sqlparser::ast::{ObjectName, Query, SetExpr, TableAlias, TableFactor, TableSampleKind, TableWithJoins};
 
 use super::Binder;
 use super::ctes::Ctes;
 use super::environment::Environment;
-use super::places::column_tree;
-use super::relation::{Output, Relation, filter, one_row};
+use super::relation::{Output, Relation, one_row};
 use super::row_locks::ScopeRow;
 use super::scope::{Scope, ScopeColumn, ScopeTable, folded};
 use super::sets::FunctionItem;
 use crate::accesses::AccessKind;
 use crate::error::{BindError, Result};
 use crate::inheritance_syntax::is_only;
-use crate::rewrites::USING_ALIAS;
 use crate::schema::{ROW_KEY, RelationInfo, RelationKind, TABLE_OID};
 
 /// PostgreSQL's number of the column `tableoid`.
@@ -50,182 +46,15 @@ impl Binder<'_> {
         Ok(whole.unwrap_or_else(|| Source { plan: one_row(), scope: Scope::default() }))
     }
 
-    /// One comma-separated item with its joins, beside what stands left of it.
-    fn item_with_joins(
-        &self,
-        left: Option<Source>,
-        item: &TableWithJoins,
-        outer: Option<&Environment<'_>>,
-        ctes: Option<&Ctes<'_>>,
-    ) -> Result<Source> {
-        let is_lateral = is_lateral(&item.relation);
-        match left {
-            // What a lateral item may name is all that stands left of it.
-            Some(left) if is_lateral => {
-                let joined = self.lateral(left, &item.relation, JoinType::Inner, None, outer, ctes)?;
-                self.joins(joined, &item.joins, outer, ctes)
-            }
-            left => {
-                let first = self.factor(&item.relation, outer, ctes)?;
-                let first = self.joins(first, &item.joins, outer, ctes)?;
-                match left {
-                    None => Ok(first),
-                    Some(left) => cross(left, first),
-                }
-            }
-        }
-    }
-
-    fn joins(&self, mut source: Source, joins: &[Join], outer: Option<&Environment<'_>>, ctes: Option<&Ctes<'_>>) -> Result<Source> {
-        for join in joins {
-            let (kind, constraint) = join_kind(&join.join_operator)?;
-            source = if is_lateral(&join.relation) {
-                self.lateral(source, &join.relation, kind, Some(constraint), outer, ctes)?
-            } else {
-                let right = self.factor(&join.relation, outer, ctes)?;
-                self.join(source, right, kind, constraint, outer, ctes)?
-            };
-        }
-        Ok(source)
-    }
-
-    pub(crate) fn join(
-        &self,
-        left: Source,
-        right: Source,
-        kind: JoinType,
-        constraint: &JoinConstraint,
-        outer: Option<&Environment<'_>>,
-        ctes: Option<&Ctes<'_>>,
-    ) -> Result<Source> {
-        let (mut left, mut right) = (left, right);
-        if matches!(kind, JoinType::Left | JoinType::Full) {
-            super::rows::make_optional(&mut right.scope);
-        }
-        if matches!(kind, JoinType::Right | JoinType::Full) {
-            super::rows::make_optional(&mut left.scope);
-        }
-        match constraint {
-            JoinConstraint::None => {
-                let mut scope = left.scope;
-                scope.append(right.scope)?;
-                let plan = join_plan(left.plan, right.plan, kind, lit(true))?;
-                Ok(Source { plan, scope })
-            }
-            JoinConstraint::On(condition) => {
-                let mut scope = left.scope;
-                scope.append(right.scope)?;
-                let env = Environment::new(&scope, outer, ctes, "JOIN conditions").filtering();
-                let on = self.condition(condition, &env, "JOIN/ON")?;
-                if let Some(outer) = outer {
-                    outer.absorb(&env);
-                }
-                let plan = if kind == JoinType::Inner && super::needs_plan(&on) {
-                    filter(join_plan(left.plan, right.plan, kind, lit(true))?, on)?
-                } else {
-                    join_plan(left.plan, right.plan, kind, on)?
-                };
-                Ok(Source { plan, scope })
-            }
-            JoinConstraint::Using(names) => {
-                let names: Result<Vec<String>> = names.iter().map(single_name).collect();
-                self.join_using(left, right, kind, &names?)
-            }
-            JoinConstraint::Natural => {
-                let mut names = Vec::new();
-                for column in left.scope.star() {
-                    if right.scope.column(&column.name)?.is_some() && !names.contains(&column.name) {
-                        names.push(column.name.clone());
-                    }
-                }
-                self.join_using(left, right, kind, &names)
-            }
-        }
-    }
-
-    fn join_using(&self, left: Source, right: Source, kind: JoinType, names: &[String]) -> Result<Source> {
-        if let Some((alias, names)) = names.split_last().and_then(|(last, names)| Some((last.strip_prefix(USING_ALIAS)?, names))) {
-            let mut source = self.join_using(left, right, kind, names)?;
-            // Under this name alone: without it they are the join's merged columns.
-            let columns = source.scope.merged[..names.len()].iter().map(|column| ScopeColumn { merged: true, ..column.clone() });
-            let table = ScopeTable { name: alias.to_owned(), columns: columns.collect(), ..ScopeTable::default() };
-            source.scope.append(Scope { tables: vec![table], merged: Vec::new() })?;
-            return Ok(source);
-        }
-        let cx = self.cx();
-        let mut on = lit(true);
-        let mut merged: Vec<(String, TypedExpr, arrow::datatypes::DataType)> = Vec::with_capacity(names.len());
-        for name in names {
-            if merged.iter().any(|(other, ..)| other == name) {
-                let message = format!("column name \"{name}\" appears more than once in USING clause");
-                return Err(BindError::new(SqlState::DUPLICATE_COLUMN, message));
-            }
-            let side = |scope: &Scope, side: &str| -> Result<ScopeColumn> {
-                let column = scope.column(name).map_err(|_| {
-                    let message = format!("common column name \"{name}\" appears more than once in {side} table");
-                    BindError::new(SqlState::AMBIGUOUS_COLUMN, message)
-                })?;
-                column.cloned().ok_or_else(|| {
-                    let message = format!("column \"{name}\" specified in USING clause does not exist in {side} table");
-                    BindError::new(SqlState::UNDEFINED_COLUMN, message)
-                })
-            };
-            let (l, r) = (side(&left.scope, "left")?, side(&right.scope, "right")?);
-            self.note_read(&l);
-            self.note_read(&r);
-            let equal = self.operator("=", l.value.clone(), r.value.clone())?.expr;
-            on = if on == lit(true) { equal } else { on.and(equal) };
-            let ty = resolve::common_type(&cx, &[l.value.clone(), r.value.clone()], "JOIN/USING")?;
-            let value = match kind {
-                JoinType::Right => r.value.clone(),
-                JoinType::Full => resolve::call(&cx, "coalesce", vec![l.value.clone(), r.value.clone()], false)?,
-                _ => l.value.clone(),
-            };
-            let value = resolve::cast(&cx, value, ty, functions::context::CastContext::Implicit)?;
-            merged.push((name.clone(), value, l.arrow.clone()));
-        }
-        let plan = join_plan(left.plan, right.plan, kind, on)?;
-        let (mut scope, mut right_scope) = (left.scope, right.scope);
-        hide(&mut scope, names);
-        hide(&mut right_scope, names);
-        scope.append(right_scope)?;
-        self.merge_columns(plan, scope, merged)
-    }
-
-    /// Makes plain columns of merged values that are computed.
-    fn merge_columns(
-        &self,
-        plan: LogicalPlan,
-        mut scope: Scope,
-        merged: Vec<(String, TypedExpr, arrow::datatypes::DataType)>,
-    ) -> Result<Source> {
-        let mut plan = plan;
-        let mut columns = Vec::with_capacity(merged.len());
-        for (name, mut value, _) in merged {
-            if !matches!(value.expr, Expr::Column(_)) {
-                let (extended, column) = self.extend(plan, value)?;
-                plan = extended;
-                value = column;
-            }
-            let arrow = super::select::arrow_type(&value, &plan)?;
-            columns.push(ScopeColumn { name, value, arrow, origin: None, merged: false });
-        }
-        columns.append(&mut scope.merged);
-        scope.merged = columns;
-        Ok(Source { plan, scope })
-    }
-
     /// The plan with one more column, the others as they are.
     pub(crate) fn extend(&self, plan: LogicalPlan, value: TypedExpr) -> Result<(LogicalPlan, TypedExpr)> {
         let alias = TableReference::bare(self.unique("x"));
         let name = super::plan_name("", alias.table());
-        let mut exprs: Vec<Expr> = plan.schema().columns().into_iter().map(Expr::Column).collect();
-        exprs.push(value.expr.clone().alias_qualified(Some(alias.clone()), name.clone()));
-        let plan = LogicalPlan::Projection(datafusion::logical_expr::Projection::try_new(exprs, Arc::new(plan))?);
-        Ok((plan, TypedExpr { expr: Expr::Column(Column::new(Some(alias), name)), ..value }))
+        let column = Column::new(Some(alias), name);
+        Ok((super::relation::with_column(plan, column.clone(), value.expr)?, TypedExpr { expr: Expr::Column(column), ..value }))
     }
 
-    fn factor(&self, factor: &TableFactor, outer: Option<&Environment<'_>>, ctes: Option<&Ctes<'_>>) -> Result<Source> {
+    pub(super) fn factor(&self, factor: &TableFactor, outer: Option<&Environment<'_>>, ctes: Option<&Ctes<'_>>) -> Result<Source> {
         match factor {
             TableFactor::Table { name, alias, args: None, sample, .. } if !super::sets::is_bare(name) => {
                 let source = self.named(name, alias.as_ref(), outer, ctes)?;
@@ -245,7 +74,7 @@ impl Binder<'_> {
                         let columns: Vec<ScopeColumn> = source.scope.star().cloned().collect();
                         let mut table = ScopeTable { name: folded(&alias.name), columns, ..ScopeTable::default() };
                         rename_scope(&mut table, alias)?;
-                        Ok(Source { plan: source.plan, scope: Scope { tables: vec![table], merged: Vec::new() } })
+                        Ok(Source { plan: source.plan, scope: Scope { tables: vec![table] } })
                     }
                 }
             }
@@ -283,7 +112,7 @@ impl Binder<'_> {
         let relation = self.settled(relation)?;
         let mut table = ScopeTable { name: folded(&alias.name), columns: scope_columns(&relation)?, ..ScopeTable::default() };
         rename_scope(&mut table, alias)?;
-        Ok(Source { plan: relation.plan, scope: Scope { tables: vec![table], merged: Vec::new() } })
+        Ok(Source { plan: relation.plan, scope: Scope { tables: vec![table] } })
     }
 
     /// Unknown literals among the output columns become text, as PostgreSQL makes them in subqueries.
@@ -309,13 +138,13 @@ impl Binder<'_> {
             && let Some(ident) = part.as_ident()
             && let Some((cte, seen)) = ctes.find(&folded(ident))
         {
-            let relation = self.settled(self.cte_relation(&cte, &seen, outer)?)?;
+            let relation = self.settled(self.cte_relation(&cte, &seen)?)?;
             let mut table = ScopeTable { name: folded(ident), columns: scope_columns(&relation)?, ..ScopeTable::default() };
             if let Some(alias) = alias {
                 table.name = folded(&alias.name);
                 rename_scope(&mut table, alias)?;
             }
-            return Ok(Source { plan: relation.plan, scope: Scope { tables: vec![table], merged: Vec::new() } });
+            return Ok(Source { plan: relation.plan, scope: Scope { tables: vec![table] } });
         }
         if let Some(source) = self.program_rows(name, alias)? {
             return Ok(source);
@@ -331,7 +160,7 @@ impl Binder<'_> {
             table.schema = None;
             rename_scope(&mut table, alias)?;
         }
-        Ok(Source { plan, scope: Scope { tables: vec![table], merged: Vec::new() } })
+        Ok(Source { plan, scope: Scope { tables: vec![table] } })
     }
 
     /// Rows that the program around the statement has under a name.
@@ -355,7 +184,7 @@ impl Binder<'_> {
             table.name = folded(&alias.name);
             rename_scope(&mut table, alias)?;
         }
-        Ok(Some(Source { plan, scope: Scope { tables: vec![table], merged: Vec::new() } }))
+        Ok(Some(Source { plan, scope: Scope { tables: vec![table] } }))
     }
 
     /// The relation of a name, found through the search path.
@@ -491,6 +320,7 @@ impl Binder<'_> {
             schema: Some(info.schema.clone()),
             name: info.name.clone(),
             columns: columns.collect(),
+            joined: Vec::new(),
             system: table_oid.into_iter().collect(),
             primary_key: primary.iter().filter_map(place).collect(),
             row: (info.kind == RelationKind::Table).then_some(ScopeRow {
@@ -509,52 +339,6 @@ impl Binder<'_> {
     pub(crate) fn row_type(&self, info: &RelationInfo) -> RowType {
         self.settings.types.of_relation(info.oid).and_then(|ty| ty.rows()).unwrap_or_else(|| system_row_type(info))
     }
-
-    /// An item that may name what stands left of it.
-    fn lateral(
-        &self,
-        left: Source,
-        factor: &TableFactor,
-        kind: JoinType,
-        constraint: Option<&JoinConstraint>,
-        outer: Option<&Environment<'_>>,
-        ctes: Option<&Ctes<'_>>,
-    ) -> Result<Source> {
-        let constraint = constraint.unwrap_or(&JoinConstraint::None);
-        let env = Environment::new(&left.scope, outer, ctes, "LATERAL");
-        let right = self.factor(factor, Some(&env), ctes)?;
-        let references = env.outer_references.borrow().clone();
-        self.pass_on_lateral(&references, &left.scope, outer);
-        if !references.iter().any(|reference| is_of(reference, &left.scope)) {
-            return self.join(left, right, kind, constraint, outer, ctes);
-        }
-        if !matches!(kind, JoinType::Inner | JoinType::Left) {
-            let error = invalid_lateral(&references, &left.scope);
-            return Err(match factor {
-                TableFactor::Derived { subquery, .. } => match column_tree(&subquery.body, 0) {
-                    Some(tree) => self.at_beginning(tree, error),
-                    None => error,
-                },
-                _ => error,
-            });
-        }
-        let is_true = |c: &JoinConstraint| matches!(c, JoinConstraint::On(e) if e.to_string().eq_ignore_ascii_case("true"));
-        if let Some(call) = FunctionItem::of(factor)
-            && (matches!(constraint, JoinConstraint::None) || is_true(constraint))
-        {
-            return self.function_item(left, &call, kind == JoinType::Left, (outer, ctes));
-        }
-        let spans = datafusion::common::Spans::default();
-        let subquery = Subquery { subquery: Arc::new(right.plan), outer_ref_columns: references, spans };
-        let right = Source { plan: LogicalPlan::Subquery(subquery), scope: right.scope };
-        self.join(left, right, kind, constraint, outer, ctes)
-    }
-
-    fn pass_on_lateral(&self, references: &[Expr], left: &Scope, outer: Option<&Environment<'_>>) {
-        if let Some(outer) = outer {
-            outer.note_references(references.iter().filter(|r| !is_of(r, left)).cloned());
-        }
-    }
 }
 
 /// The type of the rows of a relation of the system.
@@ -570,73 +354,6 @@ fn system_row_type(info: &RelationInfo) -> RowType {
     let display_name = if in_path { display_name } else { format!("{}.{display_name}", types::quoting::quote_ident(&info.schema)) };
     let attributes = (1..=last).map(attribute).collect();
     RowType::intern(RowDefinition { oid, array_oid, name: info.name.clone(), display_name, attributes })
-}
-
-/// Whether an outward reference means a column of that scope.
-fn is_of(reference: &Expr, scope: &Scope) -> bool {
-    match reference {
-        Expr::OuterReferenceColumn(_, column) => scope.columns().any(|c| c.value.expr == Expr::Column(column.clone())),
-        _ => false,
-    }
-}
-
-/// A RIGHT or FULL join whose right side names the left one.
-fn invalid_lateral(references: &[Expr], left: &Scope) -> BindError {
-    let named = |table: &&ScopeTable| {
-        references.iter().any(|r| matches!(r, Expr::OuterReferenceColumn(_, column) if table.columns.iter().any(|c| c.value.expr == Expr::Column(column.clone()))))
-    };
-    let table = left.tables.iter().find(named).map_or("", |t| t.name.as_str());
-    Report::new(SqlState::INVALID_COLUMN_REFERENCE, format!("invalid reference to FROM-clause entry for table \"{table}\""))
-        .with_detail("The combining JOIN type must be INNER or LEFT for a LATERAL reference.")
-        .into()
-}
-
-fn cross(left: Source, right: Source) -> Result<Source> {
-    let mut scope = left.scope;
-    scope.append(right.scope)?;
-    Ok(Source { plan: LogicalPlanBuilder::from(left.plan).cross_join(right.plan)?.build()?, scope })
-}
-
-fn join_plan(left: LogicalPlan, right: LogicalPlan, kind: JoinType, on: Expr) -> Result<LogicalPlan> {
-    let builder = LogicalPlanBuilder::from(left);
-    if kind == JoinType::Inner && on == lit(true) && !matches!(right, LogicalPlan::Subquery(_)) {
-        return Ok(builder.cross_join(right)?.build()?);
-    }
-    Ok(builder.join_on(right, kind, [on])?.build()?)
-}
-
-fn is_lateral(factor: &TableFactor) -> bool {
-    match factor {
-        TableFactor::Derived { lateral, .. } => *lateral,
-        TableFactor::Function { .. } | TableFactor::UNNEST { .. } | TableFactor::Table { args: Some(_), .. } => true,
-        _ => false,
-    }
-}
-
-fn join_kind(operator: &JoinOperator) -> Result<(JoinType, &JoinConstraint)> {
-    Ok(match operator {
-        JoinOperator::Join(c) | JoinOperator::Inner(c) | JoinOperator::CrossJoin(c) => (JoinType::Inner, c),
-        JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => (JoinType::Left, c),
-        JoinOperator::Right(c) | JoinOperator::RightOuter(c) => (JoinType::Right, c),
-        JoinOperator::FullOuter(c) => (JoinType::Full, c),
-        other => return Err(BindError::unsupported(format!("the join {other:?}"))),
-    })
-}
-
-fn hide(scope: &mut Scope, names: &[String]) {
-    for column in scope.tables.iter_mut().flat_map(|t| &mut t.columns) {
-        if names.contains(&column.name) {
-            column.merged = true;
-        }
-    }
-    scope.merged.retain(|c| !names.contains(&c.name));
-}
-
-fn single_name(name: &ObjectName) -> Result<String> {
-    match name_parts(name)?.as_slice() {
-        [single] => Ok(single.clone()),
-        _ => Err(BindError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{name}\""))),
-    }
 }
 
 /// The folded parts of a dotted name, without ONLY.

@@ -9,7 +9,8 @@ use common::sqlstate::SqlState;
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::functions_aggregate::first_last::first_value;
-use datafusion::logical_expr::{Aggregate, Expr, GroupingSet, LogicalPlan, Projection, Subquery, when};
+use datafusion::logical_expr::{Aggregate, Expr, GroupingSet, LogicalPlan, Projection, when};
+use functions::effects::subquery_of;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{Expr as Tree, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Select, Value};
@@ -22,6 +23,9 @@ use super::scope::{Scope, folded};
 use super::select::{SET, placeholders, replace_placeholders, result_column};
 use crate::error::{BindError, Result};
 use crate::rewrites::DISTINCT_GROUPS;
+
+/// As in PostgreSQL.
+const SETS_MAX: usize = 4096;
 
 /// A grouping expression.
 #[derive(Clone)]
@@ -48,7 +52,7 @@ impl Grouping {
 
     /// Whether a key is made of set-returning functions: then these come before the groups.
     pub(crate) fn names_sets(&self) -> bool {
-        self.keys.iter().any(|k| !placeholders(&k.value, SET).is_empty())
+        self.keys.iter().any(|k| super::select::has_set(&k.value))
     }
 
     /// The keys over the results of set-returning functions.
@@ -147,6 +151,12 @@ impl Binder<'_> {
         let mut has_sets = false;
         for item in items {
             let choices = self.group_item(item, outputs, env, &mut grouping, &mut has_sets)?;
+            if sets.len() * choices.len() > SETS_MAX {
+                return Err(BindError::new(
+                    SqlState::STATEMENT_TOO_COMPLEX,
+                    format!("too many grouping sets present (maximum {SETS_MAX})"),
+                ));
+            }
             sets = sets.iter().flat_map(|set| choices.iter().map(move |choice| merged(set, choice))).collect();
         }
         if has_sets {
@@ -246,16 +256,14 @@ impl Binder<'_> {
                     None => self.expression(tree, &env.inside("GROUP BY", false, false))?,
                 }
             }
-            tree => {
-                let inside = env.inside("GROUP BY", false, false);
-                let value = self.expression(tree, &inside)?;
-                env.absorb(&inside);
-                value
-            }
+            tree => self.listed_or_new(tree, &Environment { sets_allowed: true, ..env.inside("GROUP BY", false, false) })?,
         };
         let holds_aggregate = value.expr.exists(|e| Ok(matches!(e, Expr::Column(c) if c.relation.is_none())))?;
         if holds_aggregate {
             return Err(BindError::new(SqlState::GROUPING_ERROR, "aggregate functions are not allowed in GROUP BY"));
+        }
+        if !placeholders(&value.expr, super::select::WINDOW).is_empty() {
+            return Err(BindError::new(SqlState::WINDOWING_ERROR, "window functions are not allowed in GROUP BY"));
         }
         Ok(vec![self.add_key(value, grouping).map_err(|error| self.at_beginning(tree, error))?])
     }
@@ -295,7 +303,7 @@ impl Binder<'_> {
             for reference in subquery_of(&e).map_or(&[][..], |s| s.outer_ref_columns.as_slice()) {
                 let Expr::OuterReferenceColumn(_, before) = reference else { continue };
                 let column = Expr::Column(before.clone());
-                if !scope.tables.iter().flat_map(|t| &t.columns).any(|c| c.value.expr == column) {
+                if !scope.columns().any(|c| c.value.expr == column) {
                     continue;
                 }
                 let after = match grouping.keys.iter().find(|k| k.value == column) {
@@ -309,7 +317,7 @@ impl Binder<'_> {
                 }
             }
             if !moved.is_empty() {
-                return Ok(Transformed::yes(super::subquery::with_outer_columns(e, &moved)?));
+                return Ok(Transformed::yes(super::outer_references::with_outer_columns(e, &moved)?));
             }
             Ok(Transformed::no(e))
         })?;
@@ -334,8 +342,9 @@ impl Binder<'_> {
             let Some(found) = table.columns.iter().find(|c| c.value.expr == *column) else { continue };
             let is_key = |at: &usize| grouping.keys.iter().any(|k| k.value == table.columns[*at].value.expr);
             if grouping.sets.is_none() && !table.primary_key.is_empty() && table.primary_key.iter().all(is_key) {
-                let at = self.add_key(found.value.clone(), grouping)?;
-                return Ok(grouping.keys[at].result());
+                // Its type need not have an equality: all rows of a group have the very same value.
+                grouping.keys.push(Key { value: column.clone(), compared: column.clone(), shown: None });
+                return Ok(column.clone());
             }
             let name = if table.name.is_empty() { found.name.clone() } else { format!("{}.{}", table.name, found.name) };
             let message = if in_subquery {
@@ -345,7 +354,7 @@ impl Binder<'_> {
             };
             return Err(self.at_place_of(column, BindError::new(SqlState::GROUPING_ERROR, message)));
         }
-        let merged = scope.merged.iter().find(|c| c.value.expr == *column).map_or("?column?", |c| c.name.as_str());
+        let merged = scope.columns().find(|c| c.value.expr == *column).map_or("?column?", |c| c.name.as_str());
         let message = format!("column \"{merged}\" must appear in the GROUP BY clause or be used in an aggregate function");
         Err(self.at_place_of(column, BindError::new(SqlState::GROUPING_ERROR, message)))
     }
@@ -381,13 +390,4 @@ fn merged(set: &[usize], choice: &[usize]) -> Vec<usize> {
         }
     }
     both
-}
-
-fn subquery_of(expr: &Expr) -> Option<&Subquery> {
-    match expr {
-        Expr::ScalarSubquery(subquery) => Some(subquery),
-        Expr::Exists(exists) => Some(&exists.subquery),
-        Expr::InSubquery(within) => Some(&within.subquery),
-        _ => None,
-    }
 }

@@ -7,7 +7,7 @@ use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{Expr as Tree, Function, FunctionArg, FunctionArgExpr, FunctionArguments, visit_expressions_mut};
 
 use super::Binder;
-use super::call::DIRECT_ARGUMENTS;
+use super::aggregates::DIRECT_ARGUMENTS;
 use super::environment::Environment;
 use super::query::direction;
 use crate::error::{BindError, Result};

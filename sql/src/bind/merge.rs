@@ -50,7 +50,7 @@ impl Binder<'_> {
         let (plan, own, identity) = self.target_scan(&info, alias.as_ref())?;
         let plan = self.secured(plan, &own, &info, &['r'])?;
         let old = own.columns.clone();
-        let target = Source { plan, scope: Scope { tables: vec![own], merged: Vec::new() } };
+        let target = Source { plan, scope: Scope { tables: vec![own] } };
         let source = self.sources(&[TableWithJoins { relation: merge.source.clone(), joins: Vec::new() }], None, ctes)?;
         let source_scope = source.scope.clone();
         let inserts = merge.clauses.iter().any(|clause| clause.clause_kind != MergeClauseKind::Matched);

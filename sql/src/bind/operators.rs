@@ -102,7 +102,10 @@ impl Binder<'_> {
         for tree in trees {
             match tree {
                 Tree::QualifiedWildcard(name, _) => entries.extend(self.columns_of_item(name, env)?),
-                tree => entries.push(self.expression(tree, env)?),
+                tree => match super::rows::starred(tree) {
+                    Some(row) => entries.extend(super::rows::fields(&self.expression(&row, env)?)?.into_iter().map(|(_, value)| value)),
+                    None => entries.push(self.expression(tree, env)?),
+                },
             }
         }
         Ok(entries)
@@ -121,8 +124,16 @@ impl Binder<'_> {
         if left.is_empty() {
             return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot compare rows of zero length"));
         }
-        let compare = |op: &str, at: usize| self.operator(op, left[at].clone(), right[at].clone());
+        let compare = |op: &str, at: usize| {
+            let compared = self.operator(op, left[at].clone(), right[at].clone())?;
+            if compared.ty != Scalar::Bool.into() {
+                let message = format!("row comparison operator must yield type boolean, not type {}", compared.ty.plain_name());
+                return Err(BindError::new(SqlState::DATATYPE_MISMATCH, message));
+            }
+            Ok(compared)
+        };
         let expr = match op {
+            _ if left.len() == 1 => compare(op, 0)?.expr,
             "=" | "<>" => {
                 let mut all = compare("=", 0)?.expr;
                 for at in 1..left.len() {
@@ -130,8 +141,8 @@ impl Binder<'_> {
                 }
                 if op == "=" { all } else { Expr::Not(Box::new(all)) }
             }
-            "<" | "<=" | ">" | ">=" => {
-                let strict = &op[..1];
+            "<" | "<=" | ">" | ">=" | "~<~" | "~<=~" | "~>~" | "~>=~" => {
+                let strict = &op.replace('=', "");
                 let last = left.len() - 1;
                 let mut expr = compare(op, last)?.expr;
                 for at in (0..last).rev() {
@@ -139,7 +150,12 @@ impl Binder<'_> {
                 }
                 expr
             }
-            _ => return Err(BindError::unsupported(format!("the operator {op} between rows"))),
+            _ => {
+                compare(op, 0)?;
+                let message = format!("could not determine interpretation of row comparison operator {op}");
+                let report = common::error::Report::new(SqlState::FEATURE_NOT_SUPPORTED, message);
+                return Err(report.with_hint("Row comparison operators must be associated with btree operator families.").into());
+            }
         };
         Ok(TypedExpr::new(expr, Scalar::Bool))
     }
@@ -227,8 +243,10 @@ impl Binder<'_> {
 
     fn value_in_list(&self, value: TypedExpr, items: Vec<TypedExpr>) -> Result<Expr> {
         let cx = self.cx();
-        let items = self.decided_items(&value, items)?;
-        let value = resolve::refreshed(&cx, value);
+        let (value, items) = self.decided_items(value, items)?;
+        if value.expr.is_volatile() && !value.ty.is_array {
+            return Ok(resolve::any_all(&cx, value, "=", resolve::array_constructor(&cx, items)?, false)?.expr);
+        }
         let mut compared = Vec::with_capacity(items.len());
         let same_form = |ty: Scalar| {
             !matches!(
@@ -258,19 +276,18 @@ impl Binder<'_> {
         Ok(balanced(compared, Expr::or).unwrap_or_else(|| lit(false)))
     }
 
-    /// The items of IN, the open ones of the type that all have in common, if they have one.
-    fn decided_items(&self, value: &TypedExpr, items: Vec<TypedExpr>) -> Result<Vec<TypedExpr>> {
+    /// Both sides of IN, what is open of the type that all have in common, if they have one.
+    fn decided_items(&self, value: TypedExpr, items: Vec<TypedExpr>) -> Result<(TypedExpr, Vec<TypedExpr>)> {
         let cx = self.cx();
-        let all: Vec<TypedExpr> = std::iter::once(value).chain(&items).cloned().collect();
-        if items.len() < 2 || all.iter().all(TypedExpr::is_unknown) {
-            return Ok(items);
-        }
-        let Ok(ty) = resolve::common_type(&cx, &all, "IN") else { return Ok(items) };
-        let decided = items.into_iter().map(|item| match item.is_unknown() {
-            true => resolve::cast(&cx, item, ty.without_typmod(), CastContext::Implicit),
-            false => Ok(item),
-        });
-        Ok(decided.collect::<Result<_, _>>()?)
+        let all: Vec<TypedExpr> = std::iter::once(&value).chain(&items).cloned().collect();
+        let constants = items.iter().filter(|item| !item.expr.any_column_refs()).count();
+        let common = resolve::common_type(&cx, &all, "IN").ok().filter(|_| constants > 1 && !all.iter().all(TypedExpr::is_unknown));
+        let decided = |item: TypedExpr| match common {
+            Some(ty) if item.is_unknown() => resolve::cast(&cx, item, ty.without_typmod(), CastContext::Implicit),
+            _ => Ok(item),
+        };
+        let items = items.into_iter().map(decided).collect::<Result<_, _>>()?;
+        Ok((decided(resolve::refreshed(&cx, value))?, items))
     }
 
     /// LIKE and ILIKE under their operators' names; `any` stands before the pattern, ALL is taken for a function by the parser.
@@ -321,22 +338,20 @@ impl Binder<'_> {
 
     /// `x op ANY (array or query)`, `x op ALL (…)`.
     pub(crate) fn any_all(&self, left: &Tree, name: &OperatorName, right: &Tree, all: bool, env: &Environment<'_>) -> Result<TypedExpr> {
-        let right = match right {
-            Tree::Nested(inner) => inner.as_ref(),
-            other => other,
-        };
+        let right = super::expression::unnested(right);
         if let Tree::Subquery(query) = right {
             let left = self.row_entries(left, env)?;
             return self.quantified(left, &name.symbol, query, all, env);
         }
         let value = self.expression(left, env)?;
         let array = self.expression(right, env)?;
-        if self.is_made(name, value.ty, array.ty.element()) || !resolve::is_element_operator(&name.symbol) {
-            // Its elements as the rows of a query.
-            let elements = crate::parse::parse_query(&format!("SELECT pg_catalog.unnest({right})"))?;
-            return self.quantified(vec![value], &name.symbol, &elements, all, env);
+        if !self.is_made(name, value.ty, array.ty.element()) {
+            match resolve::any_all(&self.cx(), value.clone(), &name.symbol, array.clone(), all) {
+                Err(functions::error::FunctionError::Unsupported(_)) => {}
+                direct => return Ok(direct?),
+            }
         }
-        Ok(resolve::any_all(&self.cx(), value, &name.symbol, array, all)?)
+        self.over_elements(value, &name.symbol, array, all, env)
     }
 
     pub(crate) fn at_time_zone(&self, value: &Tree, zone: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {

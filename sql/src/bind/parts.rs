@@ -2,18 +2,27 @@
 //!
 //! A WITH query is bound anew wherever it is named, and becomes a part of the plan there. Two kinds are carried out by themselves instead, once and to
 //! the end, and their rows are given to the plans that name them: a change of rows, and a query that answers something else each time it runs.
+//!
+//! A WITH further inside may run once for each row of a query around it. There the rows of such a query are kept in an array, beside which the rest runs.
 
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use datafusion::common::TableReference;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::logical_expr::{LogicalPlan, TableScanBuilder};
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::logical_expr::{JoinType, LogicalPlan, TableScanBuilder, lit};
+use functions::effects::is_volatile_plan;
+use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{Cte as CteTree, Query, SetExpr, Statement, With};
 
 use super::Binder;
 use super::ctes::{Cte, CteBody, Ctes};
+use super::environment::Environment;
+use super::from_clause::scope_columns;
+use super::joins::join_plan;
+use super::outer_references::{as_subquery, outer_reference};
 use super::recursion::in_order_of_need;
+use super::relation::one_row;
 use super::relation::{Output, Relation};
 use super::scope::folded;
 use crate::bound::{BoundPart, BoundParts, BoundQuery, BoundStatement};
@@ -44,6 +53,43 @@ impl Binder<'_> {
         Ok(if parts.is_empty() { main } else { BoundStatement::Parts(Box::new(BoundParts { parts, main: Box::new(main) })) })
     }
 
+    /// A query with a WITH clause inside of a statement.
+    pub(super) fn inner_with(
+        &self,
+        with: &With,
+        query: &Query,
+        outer: Option<&Environment<'_>>,
+        seen: Option<&Ctes<'_>>,
+    ) -> Result<Relation> {
+        self.check_with(with)?;
+        let mut ctes = Ctes::of_clause(with, seen, outer);
+        let mut arrays = Vec::new();
+        for cte in std::mem::take(&mut ctes.queries) {
+            let shared = (names_of(query, &cte.name) > 1).then(|| self.cte_relation(&cte, &ctes)).transpose()?;
+            let Some(relation) = shared.filter(|shared| is_volatile_plan(&shared.plan) || reads_working_table(&shared.plan)) else {
+                ctes.queries.push(cte);
+                continue;
+            };
+            let only = |plan, value| self.project(plan, vec![Output { name: String::new(), value, origin: None }]);
+            let Relation { plan, columns } = self.settled(relation)?;
+            let row = resolve::row_value(columns.into_iter().map(|column| (column.name, column.value)).collect(), None, false);
+            let array = only(one_row(), self.array_of_rows(only(plan, row)?)?)?;
+            let column = scope_columns(&array)?.swap_remove(0);
+            let body = CteBody::Kept(Box::new(TypedExpr { expr: outer_reference(&column), ..column.value }));
+            ctes = ctes.with(Cte { name: cte.name.clone(), alias: cte.alias, body });
+            arrays.push(array.plan);
+        }
+        arrays.into_iter().try_rfold(self.query_body(query, outer, Some(&ctes))?, |body, array| {
+            self.project(join_plan(array, LogicalPlan::Subquery(as_subquery(body.plan)), JoinType::Inner, lit(true))?, body.columns)
+        })
+    }
+
+    /// The rows of an array of them.
+    pub(super) fn kept_relation(&self, array: &TypedExpr) -> Result<Relation> {
+        let rows = self.elements_of(array.clone())?;
+        self.project(rows.plan, super::select::row_outputs(&rows.columns[0].value)?)
+    }
+
     /// INSERT, UPDATE, DELETE or MERGE.
     pub(crate) fn change(&self, tree: &Statement, ctes: Option<&Ctes<'_>>) -> Result<BoundStatement> {
         Ok(match tree {
@@ -64,8 +110,8 @@ impl Binder<'_> {
             let body = if is_change(tree) {
                 self.change_part(tree, &ctes)?
             } else {
-                let relation = self.cte_relation(&all.queries[at], &ctes, None)?;
-                let is_once = is_volatile(&relation.plan)? && names_of(whole, &folded(&tree.alias.name)) > 1;
+                let relation = self.cte_relation(&all.queries[at], &ctes)?;
+                let is_once = is_volatile_plan(&relation.plan) && names_of(whole, &folded(&tree.alias.name)) > 1;
                 if !is_once {
                     ctes.queries.push(std::rc::Rc::clone(&all.queries[at]));
                     continue;
@@ -103,7 +149,7 @@ impl Binder<'_> {
         let rows = self.unique("part");
         let columns = returned.map(|r| r.columns.clone());
         let types: Vec<SqlType> = columns.iter().flatten().map(|c| c.ty).collect();
-        let null = |ty: SqlType| functions::resolve::literal(&common::datum::Datum::Null, ty);
+        let null = |ty: SqlType| resolve::literal(&common::datum::Datum::Null, ty);
         let outputs = columns.map(|columns| columns.into_iter().map(|c| Output { name: c.name, value: null(c.ty), origin: c.origin }));
         let outputs: Option<Vec<Output>> = outputs.map(Iterator::collect);
         self.parts.borrow_mut().push(BoundPart { rows: rows.clone(), types, statement });
@@ -155,16 +201,18 @@ pub(crate) fn is_change(cte: &CteTree) -> bool {
     matches!(cte.query.body.as_ref(), SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_))
 }
 
-/// Whether the plan answers something else each time.
-fn is_volatile(plan: &LogicalPlan) -> Result<bool> {
-    let mut found = false;
-    plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| {
-            found |= expr.exists(|part| Ok(part.is_volatile_node()))?;
-            Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-        })
-    })?;
-    Ok(found)
+/// Whether a plan reads the working table of a recursive query around it, which has one reader.
+fn reads_working_table(plan: &LogicalPlan) -> bool {
+    let mut open = 0_isize;
+    _ = plan.apply_with_subqueries(|node| {
+        match node {
+            LogicalPlan::RecursiveQuery(_) => open -= 1,
+            LogicalPlan::TableScan(scan) if scan.table_name.table().starts_with(super::query::WORKING_TABLE) => open += 1,
+            _ => {}
+        }
+        Ok(TreeNodeRecursion::Continue)
+    });
+    open > 0
 }
 
 /// How often a statement names a relation.

@@ -99,7 +99,7 @@ impl Binder<'_> {
     pub(crate) fn note_place(&self, column: &Expr, place: Location, env: &Environment<'_>) {
         let (Expr::Column(column) | Expr::OuterReferenceColumn(_, column)) = column else { return };
         // Inside of an aggregate a column is no matter of the groups.
-        if env.collected.is_some() && (env.aggregates_allowed || env.clause == super::call::DIRECT_ARGUMENTS) {
+        if env.collected.is_some() && (env.aggregates_allowed || env.clause == super::aggregates::DIRECT_ARGUMENTS) {
             self.column_places.borrow_mut().entry(column.clone()).or_insert(place);
         }
     }

@@ -30,22 +30,19 @@ use super::scope::{Scope, folded};
 use super::subquery::at_sort;
 use crate::error::{BindError, Result};
 
+/// How the names of recursive queries' working tables begin.
+pub(super) const WORKING_TABLE: &str = "work";
+
 impl Binder<'_> {
-    /// Binds a query. References to enclosing queries are left in `outer`'s list.
+    /// Binds a query that stands in `outer`.
     pub(crate) fn query(&self, query: &Query, outer: Option<&Environment<'_>>, ctes: Option<&Ctes<'_>>) -> Result<Relation> {
         if !query.locks.is_empty() {
             return self.locking_query(query, outer, ctes);
         }
-        let own;
-        let ctes = match &query.with {
-            Some(with) => {
-                self.check_with(with)?;
-                own = Ctes::of_clause(with, ctes, outer);
-                Some(&own)
-            }
-            None => ctes,
-        };
-        self.query_body(query, outer, ctes)
+        match &query.with {
+            Some(with) => self.inner_with(with, query, outer, ctes),
+            None => self.query_body(query, outer, ctes),
+        }
     }
 
     /// A query but for its WITH clause.
@@ -55,7 +52,11 @@ impl Binder<'_> {
             let alone = Query { with: None, ..query.clone() };
             return self.locking_query(&alone, outer, ctes);
         }
-        if let SetExpr::Query(inner) = query.body.as_ref() {
+        let has_comma = |query: &Query| matches!(query.limit_clause, Some(LimitClause::OffsetCommaLimit { .. }));
+        if let SetExpr::Query(inner) = query.body.as_ref()
+            && !has_comma(query)
+            && !has_comma(inner)
+        {
             return self.query(&with_clauses_behind(inner, query)?, outer, ctes);
         }
         let no_scope = Scope::default();
@@ -65,16 +66,13 @@ impl Binder<'_> {
         }
         let relation = match query.body.as_ref() {
             SetExpr::Select(select) => self.select(select, query.order_by.as_ref(), outer, ctes)?,
+            SetExpr::Values(values) => self.order_values(self.values(values, outer, ctes)?, query.order_by.as_ref(), &env)?,
             body => {
                 let relation = self.set_expression(body, outer, ctes)?;
                 self.order_output(relation, query.order_by.as_ref())?
             }
         };
-        let limited = self.limit(relation, query, &env)?;
-        if let Some(outer) = outer {
-            outer.absorb(&env);
-        }
-        Ok(limited)
+        self.limit(relation, query, &env)
     }
 
     /// A WITH clause inside a statement: it changes no rows.
@@ -121,21 +119,7 @@ impl Binder<'_> {
                 self.keeps_open.set(false);
                 self.set_operation(*op, all, left, right, other)
             }
-            SetExpr::Table(table) => {
-                let name = table.table_name.clone().unwrap_or_default();
-                let text = match &table.schema_name {
-                    Some(schema) => format!("select * from \"{schema}\".\"{name}\""),
-                    None => format!("select * from \"{name}\""),
-                };
-                let parsed = crate::parse::parse_statements(&text)?;
-                match parsed.first().map(|p| &p.syntax) {
-                    Some(crate::parse::Syntax::Statement(tree)) => match tree.as_ref() {
-                        sqlparser::ast::Statement::Query(query) => self.query(query, outer, ctes),
-                        _ => Err(BindError::unsupported("TABLE")),
-                    },
-                    _ => Err(BindError::unsupported("TABLE")),
-                }
-            }
+            SetExpr::Table(_) => Err(BindError::unsupported("TABLE in this place")),
             SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_) => {
                 Err(BindError::unsupported("a data-modifying statement inside a query"))
             }
@@ -191,21 +175,18 @@ impl Binder<'_> {
         let env = Environment::new(&scope, outer, ctes, "VALUES");
         let mut rows = Vec::with_capacity(values.rows.len());
         for row in &values.rows {
-            let row: Result<Vec<TypedExpr>> = row.content.iter().map(|tree| self.expression(tree, &env)).collect();
-            rows.push(row?);
-        }
-        if let Some(outer) = outer {
-            outer.absorb(&env);
+            rows.push(self.entries(&row.content, &env)?);
         }
         let width = rows.first().map_or(0, Vec::len);
-        if let Some(other) = values.rows.iter().find(|row| row.content.len() != width) {
-            return Err(self.of_other_length(other));
+        if let Some(other) = rows.iter().position(|row| row.len() != width) {
+            return Err(self.of_other_length(&values.rows[other]));
         }
         let cx = self.cx();
-        let mut types = Vec::with_capacity(width);
+        let (mut types, mut collations) = (Vec::with_capacity(width), Vec::with_capacity(width));
         for at in 0..width {
             let column: Vec<TypedExpr> = rows.iter().map(|row| row[at].clone()).collect();
-            let trees: Vec<&Tree> = values.rows.iter().map(|row| &row.content[at]).collect();
+            let trees: Vec<&Tree> = values.rows.iter().filter_map(|row| row.content.get(at).or(row.content.last())).collect();
+            collations.push(functions::collation::common_collation(&column)?);
             types.push(self.common_type(&trees, &column, "VALUES")?);
         }
         let mut exprs = Vec::with_capacity(rows.len());
@@ -216,7 +197,7 @@ impl Binder<'_> {
         let plan = self.rows_plan(exprs, &types)?;
         let named = types.iter().enumerate().map(|(at, ty)| Output {
             name: format!("column{}", at + 1),
-            value: TypedExpr::new(Expr::Literal(datafusion::common::ScalarValue::Null, None), *ty),
+            value: TypedExpr::new(Expr::Literal(datafusion::common::ScalarValue::Null, None), *ty).collated(collations[at]),
             origin: None,
         });
         self.renamed(plan, named.collect())
@@ -250,6 +231,24 @@ impl Binder<'_> {
             1 => Ok(plans.remove(0)),
             _ => Ok(LogicalPlan::Union(Union::try_new_with_loose_types(plans.into_iter().map(Arc::new).collect())?)),
         }
+    }
+
+    /// ORDER BY behind VALUES: any expressions over its columns.
+    fn order_values(&self, relation: Relation, order: Option<&OrderBy>, env: &Environment<'_>) -> Result<Relation> {
+        let Some(order) = order else { return Ok(relation) };
+        let columns = super::from_clause::scope_columns(&relation)?;
+        let scope = Scope { tables: vec![super::scope::ScopeTable { name: "*VALUES*".to_owned(), columns, ..Default::default() }] };
+        let mut keys = Vec::new();
+        for item in order_expressions(order)? {
+            let value = match unnested(&item.expr) {
+                tree if constant(tree).is_some() => {
+                    output_by_number(&relation.columns, tree, "ORDER BY").map_err(|e| self.at_beginning(tree, e))?.value.clone()
+                }
+                tree => self.expression(tree, &Environment::new(&scope, env.outer, env.ctes, "ORDER BY"))?,
+            };
+            keys.push(self.sort_expr(value, item)?);
+        }
+        Ok(Relation { plan: sorted(relation.plan, keys), ..relation })
     }
 
     /// ORDER BY behind a set operation: output columns by name or number.
@@ -287,7 +286,8 @@ impl Binder<'_> {
             None => (None, None),
             Some(LimitClause::LimitOffset { limit, offset, .. }) => (limit.as_ref(), offset.as_ref().map(|o| &o.value)),
             Some(LimitClause::OffsetCommaLimit { .. }) => {
-                return Err(BindError::new(SqlState::SYNTAX_ERROR, "LIMIT #,# syntax is not supported"));
+                let report = Report::new(SqlState::SYNTAX_ERROR, "LIMIT #,# syntax is not supported");
+                return Err(report.with_hint("Use separate LIMIT and OFFSET clauses.").into());
             }
         };
         let with_ties = query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties);
@@ -365,22 +365,19 @@ impl Binder<'_> {
             };
             return Err(BindError::new(state, format!("{what} must not be negative")));
         }
+        if cast.expr.is_volatile() {
+            // Once, and not for each row.
+            let once = self.project(super::relation::one_row(), vec![Output { name: String::new(), value: cast, origin: None }])?;
+            return Ok(Expr::ScalarSubquery(super::outer_references::as_subquery(once.plan)));
+        }
         Ok(cast.expr)
     }
 
-    /// A reference to a WITH query, in a query that stands in `outer`.
-    pub(crate) fn cte_relation(&self, cte: &Rc<Cte<'_>>, seen: &Ctes<'_>, outer: Option<&Environment<'_>>) -> Result<Relation> {
-        let Some(around) = seen.around else { return self.cte_body(cte, seen, None) };
-        let junction = Environment::new(around.scope, around.outer, Some(seen), around.clause);
-        let relation = self.cte_body(cte, seen, Some(&junction))?;
-        if let Some(outer) = outer {
-            outer.absorb(&junction);
-        }
-        Ok(relation)
-    }
-
-    fn cte_body(&self, cte: &Rc<Cte<'_>>, seen: &Ctes<'_>, around: Option<&Environment<'_>>) -> Result<Relation> {
-        let relation = match &cte.body {
+    /// A reference to a WITH query.
+    pub(crate) fn cte_relation(&self, cte: &Rc<Cte<'_>>, seen: &Ctes<'_>) -> Result<Relation> {
+        let around = seen.around;
+        let mut relation = match &cte.body {
+            CteBody::Kept(array) => self.kept_relation(array)?,
             CteBody::Part { rows, columns } => self.part_relation(rows, columns)?,
             CteBody::Silent => {
                 let message = format!("WITH query \"{}\" does not have a RETURNING clause", cte.name);
@@ -394,13 +391,13 @@ impl Binder<'_> {
             CteBody::Query { query, recursive: true } => match query.body.as_ref() {
                 SetExpr::SetOperation { left, op: SetOperator::Union, set_quantifier, right } if names(right.as_ref(), &cte.name) => {
                     let all = matches!(set_quantifier, SetQuantifier::All);
-                    self.recursive_cte(cte, seen, around, (left, right), all)?
+                    let own = query.with.as_ref().map(|with| Ctes::of_clause(with, Some(seen), around));
+                    self.recursive_cte(cte, own.as_ref().unwrap_or(seen), around, (left, right), all)?
                 }
                 _ => self.query(query, around, Some(seen))?,
             },
             CteBody::Query { query, recursive: false } => self.query(query, around, Some(seen))?,
         };
-        let mut relation = relation;
         super::from_clause::rename_columns(&mut relation.columns, cte.alias).map_err(|error| self.error_at(&cte.alias.name, error))?;
         Ok(relation)
     }
@@ -450,7 +447,7 @@ impl Binder<'_> {
             start = self.in_shortest_form(start)?;
         }
         super::from_clause::rename_columns(&mut start.columns, cte.alias)?;
-        let table = self.unique("work");
+        let table = self.unique(WORKING_TABLE);
         // The working table's columns go by their place.
         let fields: Vec<_> = start.plan.schema().fields().iter().map(|f| f.as_ref().clone().with_nullable(true)).collect();
         let schema = Arc::new(arrow::datatypes::Schema::new(fields));
@@ -504,8 +501,8 @@ pub(crate) fn direction(item: &sqlparser::ast::OrderByExpr) -> Result<(bool, boo
         None | Some(sqlparser::ast::OrderBySort::Asc) => false,
         Some(sqlparser::ast::OrderBySort::Desc) => true,
         Some(sqlparser::ast::OrderBySort::Using(operator)) => match operator.to_string().rsplit('.').next() {
-            Some("<") => false,
-            Some(">") => true,
+            Some("<" | "~<~") => false,
+            Some(">" | "~>~") => true,
             _ => {
                 let report = Report::new(SqlState::WRONG_OBJECT_TYPE, format!("operator {operator} is not a valid ordering operator"));
                 return Err(report.with_hint("Ordering operators must be \"<\" or \">\" members of btree operator families.").into());
@@ -553,12 +550,19 @@ pub(crate) fn with_clauses_behind(inner: &Query, around: &Query) -> Result<Query
         true => Err(BindError::new(SqlState::SYNTAX_ERROR, format!("multiple {clause} clauses not allowed"))),
         false => Ok(()),
     };
-    let has_limit = |query: &Query| query.limit_clause.is_some() || query.fetch.is_some();
+    let counts = |query: &Query| match query.limit_clause.clone() {
+        Some(LimitClause::LimitOffset { limit, offset, .. }) => (limit, offset),
+        _ => (None, None),
+    };
+    let ((limit, offset), (limit_behind, offset_behind)) = (counts(inner), counts(around));
     once(inner.order_by.is_some() && around.order_by.is_some(), "ORDER BY")?;
-    once(has_limit(inner) && has_limit(around), "LIMIT")?;
+    once(offset.is_some() && offset_behind.is_some(), "OFFSET")?;
+    once((limit.is_some() || inner.fetch.is_some()) && (limit_behind.is_some() || around.fetch.is_some()), "LIMIT")?;
+    once(inner.with.is_some() && around.with.is_some(), "WITH")?;
+    let (limit, offset) = (limit.or(limit_behind), offset.or(offset_behind));
     Ok(Query {
         order_by: inner.order_by.clone().or_else(|| around.order_by.clone()),
-        limit_clause: inner.limit_clause.clone().or_else(|| around.limit_clause.clone()),
+        limit_clause: (limit.is_some() || offset.is_some()).then(|| LimitClause::LimitOffset { limit, offset, limit_by: Vec::new() }),
         fetch: inner.fetch.clone().or_else(|| around.fetch.clone()),
         locks: [inner.locks.as_slice(), &around.locks].concat(),
         ..inner.clone()

@@ -57,6 +57,13 @@ impl Binder<'_> {
     }
 }
 
+/// A plan with one more column.
+pub(crate) fn with_column(plan: LogicalPlan, column: Column, value: Expr) -> Result<LogicalPlan> {
+    let mut exprs: Vec<Expr> = plan.schema().columns().into_iter().map(Expr::Column).collect();
+    exprs.push(value.alias_qualified(column.relation, column.name));
+    Ok(LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(plan))?))
+}
+
 /// A filter on a plan.
 pub(crate) fn filter(plan: LogicalPlan, predicate: Expr) -> Result<LogicalPlan> {
     Ok(LogicalPlan::Filter(datafusion::logical_expr::Filter::try_new(predicate, Arc::new(plan))?))

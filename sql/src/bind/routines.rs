@@ -231,7 +231,9 @@ impl Binder<'_> {
         let Some(tree) = routine.sql.as_deref().filter(|_| !routine.returns_set && !routine.is_procedure).and_then(only_expression) else {
             return Ok(None);
         };
-        if self.inlining.contains(&routine.oid) || args.iter().any(|arg| arg.expr.is_volatile() || super::has_subquery(&arg.expr)) {
+        if self.inlining.contains(&routine.oid)
+            || args.iter().any(|arg| arg.expr.is_volatile() || functions::effects::has_subquery(&arg.expr))
+        {
             return Ok(None);
         }
         let cx = self.cx();
@@ -249,7 +251,7 @@ impl Binder<'_> {
             columns.extend(names.map(|name| ScopeColumn { name, arrow: value.arrow(), value: value.clone(), origin: None, merged: false }));
         }
         let table = ScopeTable { name: routine.name.clone(), columns, ..ScopeTable::default() };
-        let scope = Scope { tables: vec![table], merged: Vec::new() };
+        let scope = Scope { tables: vec![table] };
         let mut inlining = self.inlining.clone();
         inlining.push(routine.oid);
         let inside = Binder { inlining, ..Binder::new(self.view, self.settings.of_session(), self.parameters, "") };

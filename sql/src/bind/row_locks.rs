@@ -114,7 +114,7 @@ impl Binder<'_> {
         self.locks_rows.set(before);
         self.locked_names.replace(names);
         let mut relation = bound?;
-        if super::has_outer_reference(&relation.plan) {
+        if super::outer_references::is_correlated(&relation.plan) {
             return Err(BindError::unsupported(format!("FOR {first} in a correlated subquery")));
         }
         let (limit, offset) = match &query.limit_clause {

@@ -164,7 +164,7 @@ impl Binder<'_> {
 
     /// Gives the columns of a new row that are generated the values that they will have.
     fn generate(&self, info: &RelationInfo, table: &mut ScopeTable) -> Result<()> {
-        let scope = Scope { tables: vec![table.clone()], merged: Vec::new() };
+        let scope = Scope { tables: vec![table.clone()] };
         let env = Environment::new(&scope, None, None, "column generation expressions");
         for (column, of) in table.columns.iter_mut().zip(&info.columns) {
             let Some(text) = &of.generation else { continue };
@@ -239,7 +239,7 @@ impl Binder<'_> {
         self.views.borrow_mut().push(Arc::clone(text));
         let mut table = table.clone();
         let bound = self.named_as_in_view(name, info, &mut table).and_then(|()| {
-            let scope = Scope { tables: vec![table], merged: Vec::new() };
+            let scope = Scope { tables: vec![table] };
             let env = Environment::new(&scope, None, None, "policy expressions");
             let env = if purpose == Purpose::Filter { env.filtering() } else { env };
             self.in_definition(|| self.condition(condition, &env, "POLICY"))

@@ -26,8 +26,7 @@ impl Binder<'_> {
             if let Some(item) = enclosing.scope.table(None, name)? {
                 item.columns.iter().for_each(|column| self.note_read(column));
                 let reference = |column: &ScopeColumn| {
-                    let reference = super::subquery::outer_reference(column);
-                    env.note_references([reference.clone()]);
+                    let reference = super::outer_references::outer_reference(column);
                     TypedExpr { expr: reference, ..column.value.clone() }
                 };
                 return Ok(Some(row_of(item, reference)));
@@ -43,10 +42,7 @@ impl Binder<'_> {
         for arg in args {
             match arg {
                 FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => entries.extend(self.columns_of_item(name, env)?),
-                FunctionArg::Unnamed(FunctionArgExpr::Wildcard) => {
-                    env.scope.star().for_each(|column| self.note_read(column));
-                    entries.extend(env.scope.star().map(|column| column.value.clone()));
-                }
+                FunctionArg::Unnamed(FunctionArgExpr::Expr(tree)) => entries.extend(self.entries(std::slice::from_ref(tree), env)?),
                 other => entries.extend(self.function_arguments(std::slice::from_ref(other), env)?),
             }
         }
@@ -224,6 +220,15 @@ impl Binder<'_> {
         }
         Ok(Some(values))
     }
+}
+
+/// The row of `(row).*`.
+pub(crate) fn starred(tree: &Tree) -> Option<Tree> {
+    let Tree::CompoundFieldAccess { root, access_chain } = tree else { return None };
+    Some(match access_chain.split_last().filter(|_| is_star(access_chain))? {
+        (_, []) => root.as_ref().clone(),
+        (_, before) => Tree::CompoundFieldAccess { root: root.clone(), access_chain: before.to_vec() },
+    })
 }
 
 /// Whether an access ends in `.*`.

@@ -41,17 +41,16 @@ impl Binder<'_> {
             ));
         };
         let (Some(TableSampleMethod::Bernoulli | TableSampleMethod::System), Some(quantity)) = (&sample.name, &sample.quantity) else {
-            return Err(BindError::unsupported(format!("the sampling method of {sample}")));
+            let written = sample.to_string().to_ascii_lowercase();
+            let method = written.split([' ', '(']).nth(1).unwrap_or_default();
+            return Err(BindError::new(SqlState::UNDEFINED_OBJECT, format!("tablesample method {method} does not exist")));
         };
         let cx = self.cx();
         let scope = Scope::default();
         let env = Environment::new(&scope, outer, ctes, "TABLESAMPLE");
-        let percent = resolve::cast(&cx, self.expression(&quantity.value, &env)?, Scalar::Float8.into(), CastContext::Assignment)?;
-        if let Some(outer) = outer {
-            outer.absorb(&env);
-        }
+        let percent = resolve::cast(&cx, self.expression(&quantity.value, &env)?, Scalar::Float4.into(), CastContext::Assignment)?;
         match resolve::constant(&percent.expr, percent.ty) {
-            Some(Datum::Float8(value)) if !(0.0..=100.0).contains(&value) => return Err(percentage()),
+            Some(Datum::Float4(value)) if !(0.0..=100.0).contains(&value) => return Err(percentage()),
             Some(Datum::Null) => {
                 return Err(BindError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, "TABLESAMPLE parameter cannot be null"));
             }
@@ -61,7 +60,7 @@ impl Binder<'_> {
             None => resolve::call(&cx, "random", Vec::new(), false)?,
             Some(seed) => {
                 let key = TypedExpr::new(Expr::Column(Column::new(Some(scanned), ROW_KEY)), Scalar::Bytea);
-                let seed = resolve::cast(&cx, self.literal(&seed.value.value)?, Scalar::Text.into(), CastContext::Explicit)?;
+                let seed = self.cast_to(self.cast_to(self.literal(&seed.value.value)?, Scalar::Float8.into())?, Scalar::Text.into())?;
                 self.chance_of(key, seed)?
             }
         };

@@ -15,7 +15,7 @@ use crate::error::{BindError, Result};
 /// An identifier as PostgreSQL folds it: lower case unless quoted, 63 bytes at most.
 pub(crate) fn folded(ident: &sqlparser::ast::Ident) -> String {
     const NAME_BYTES_MAX: usize = 63;
-    let mut name = if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() };
+    let mut name = if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_ascii_lowercase() };
     if name.len() > NAME_BYTES_MAX {
         let cut = (0..=NAME_BYTES_MAX).rev().find(|&at| name.is_char_boundary(at)).unwrap_or(0);
         name.truncate(cut);
@@ -41,6 +41,8 @@ pub(crate) struct ScopeTable {
     pub(crate) schema: Option<String>,
     pub(crate) name: String,
     pub(crate) columns: Vec<ScopeColumn>,
+    /// Columns that USING made in the joins that begin with this item: they stand before its own in a `*`.
+    pub(crate) joined: Vec<ScopeColumn>,
     /// System columns: in no `*`, and hidden by a column of the name.
     pub(crate) system: Vec<ScopeColumn>,
     /// Places of the primary key's columns, for grouping by it.
@@ -56,6 +58,15 @@ pub(crate) struct ScopeTable {
 }
 
 impl ScopeTable {
+    fn all_columns(&self) -> impl Iterator<Item = &ScopeColumn> {
+        self.joined.iter().chain(&self.columns).chain(&self.system)
+    }
+
+    /// Whether a column of a plan is one of the item's.
+    pub(crate) fn has_column(&self, column: &Column) -> bool {
+        self.all_columns().any(|own| own.value.expr.try_as_col() == Some(column))
+    }
+
     /// The column of a name behind the item's; `None` when there is none, 42702 when there are several.
     pub(crate) fn column(&self, name: &str) -> Result<Option<&ScopeColumn>> {
         let mut found = self.columns.iter().filter(|c| c.name == name);
@@ -75,8 +86,6 @@ fn ambiguous(name: &str) -> BindError {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Scope {
     pub(crate) tables: Vec<ScopeTable>,
-    /// Columns that JOIN … USING made; they come first in a `*`.
-    pub(crate) merged: Vec<ScopeColumn>,
 }
 
 impl Scope {
@@ -89,13 +98,12 @@ impl Scope {
             origin: None,
             merged: false,
         });
-        Self { tables: vec![ScopeTable { columns: columns.collect(), ..ScopeTable::default() }], merged: Vec::new() }
+        Self { tables: vec![ScopeTable { columns: columns.collect(), ..ScopeTable::default() }] }
     }
 
     /// The column of a bare name; `None` when there is none, 42702 when there are several.
     pub(crate) fn column(&self, name: &str) -> Result<Option<&ScopeColumn>> {
-        let unmerged = self.tables.iter().flat_map(|t| &t.columns).filter(|c| !c.merged);
-        let mut found = self.merged.iter().chain(unmerged).filter(|c| c.name == name).peekable();
+        let mut found = self.star().filter(|c| c.name == name).peekable();
         let mut system = self.tables.iter().flat_map(|t| &t.system).filter(|c| c.name == name);
         let (first, second) = if found.peek().is_some() { (found.next(), found.next()) } else { (system.next(), system.next()) };
         if second.is_some() { Err(ambiguous(name)) } else { Ok(first) }
@@ -114,12 +122,12 @@ impl Scope {
 
     /// All columns, also those that only a qualified name reaches.
     pub(crate) fn columns(&self) -> impl Iterator<Item = &ScopeColumn> {
-        self.merged.iter().chain(self.tables.iter().flat_map(|t| t.columns.iter().chain(&t.system)))
+        self.tables.iter().flat_map(ScopeTable::all_columns)
     }
 
     /// What an unqualified `*` stands for.
     pub(crate) fn star(&self) -> impl Iterator<Item = &ScopeColumn> {
-        self.merged.iter().chain(self.tables.iter().flat_map(|t| &t.columns).filter(|c| !c.merged))
+        self.tables.iter().flat_map(|t| t.joined.iter().chain(&t.columns)).filter(|c| !c.merged)
     }
 
     /// Puts the items of another scope behind these; the same name twice is 42712.
@@ -134,7 +142,6 @@ impl Scope {
             }
         }
         self.tables.extend(other.tables);
-        self.merged.extend(other.merged);
         Ok(())
     }
 }

@@ -23,6 +23,7 @@ use super::Binder;
 use super::ctes::Ctes;
 use super::environment::{Collected, Environment};
 use super::expression::unnested;
+use super::grouping::Grouping;
 use super::query::{constant, direction, order_expressions, output_by_number, sorted};
 use super::relation::{Output, Relation, filter};
 use super::row_order::{called, tells_order};
@@ -36,6 +37,9 @@ enum OrderItem {
     Value(TypedExpr),
 }
 
+/// The place of an output that rows are sorted by, whether descending, and whether NULLs come first.
+type OrderPlace = (usize, bool, bool);
+
 /// Chooses columns of the FROM items.
 type RowColumns<'a> = &'a mut dyn FnMut(&Scope) -> Result<Vec<Output>>;
 
@@ -45,6 +49,10 @@ struct Expressions {
     order: Vec<(OrderItem, bool, bool)>,
     distinct_on: Vec<TypedExpr>,
     having: Option<Expr>,
+    /// What is not in the plan yet of [`Collected`].
+    windows: Vec<Expr>,
+    sets: Vec<resolve::SetReturning>,
+    exported: Vec<(Column, Expr)>,
 }
 
 /// The type of the output column that an item of ORDER BY means.
@@ -94,7 +102,6 @@ impl Binder<'_> {
         if let Some(condition) = &select.selection {
             let env = Environment::new(&source.scope, outer, ctes, "WHERE").filtering();
             let predicate = self.condition(condition, &env, "WHERE")?;
-            absorb(outer, &env);
             plan = filter(plan, predicate)?;
         }
         let named_windows = self.named_windows(&select.named_window)?;
@@ -108,65 +115,70 @@ impl Binder<'_> {
         };
         let mut parts = self.expressions(select, order, &env)?;
         let grouping = self.grouping(select, &parts.outputs, &env)?;
-        absorb(outer, &env);
         let is_grouped = grouping.is_some() || parts.having.is_some() || !collected.aggregates.borrow().is_empty();
-        let mut windows = collected.windows.borrow().clone();
-        let mut sets = collected.sets.borrow().clone();
+        (parts.windows, parts.sets, parts.exported) = (collected.windows.take(), collected.sets.take(), collected.exported.take());
         if let Some((clause, rows)) = locking {
-            super::row_locks::check_calls(clause, is_grouped, !windows.is_empty(), !sets.is_empty())?;
+            super::row_locks::check_calls(clause, is_grouped, !parts.windows.is_empty(), !parts.sets.is_empty())?;
             parts.outputs.extend(rows(&source.scope)?);
         }
         if is_grouped {
-            let mut grouping = grouping.unwrap_or_default();
-            if grouping.names_sets() {
-                let (unnested, results) = self.unnest_select_list(plan, std::mem::take(&mut sets))?;
-                plan = unnested;
-                grouping.with_sets(&results)?;
-                for value in parts.values_mut().chain(&mut windows) {
-                    *value = replace_placeholders(std::mem::take(value), SET, &results)?;
-                }
-            }
-            let of_sets = sets.iter_mut().map(|set| &mut set.expr.expr);
-            for value in parts.values_mut().chain(&mut windows).chain(of_sets) {
-                *value = self.over_groups(std::mem::take(value), &mut grouping, &source.scope)?;
-            }
-            self.check_direct_arguments(&collected, &mut grouping, &source.scope)?;
-            let mut aggregates = collected.aggregates.borrow().clone();
-            if aggregates.is_empty() && grouping.is_empty() {
-                // One group of all rows, of which nothing is asked.
-                aggregates
-                    .push(resolve::aggregate(&self.cx(), AggregateCall { star: true, ..AggregateCall::plain("count", Vec::new()) })?.expr);
-            }
-            plan = grouping.plan(plan, aggregates)?;
-            if let Some(having) = parts.having.take() {
-                plan = filter(plan, having)?;
-            }
+            plan = self.grouped(plan, grouping.unwrap_or_default(), &mut parts, &collected, &source.scope)?;
         }
-        if !windows.is_empty() {
-            let results: Vec<Expr> = windows.iter().map(|w| Expr::Column(result_column(w))).collect();
-            plan = window_plan(plan, windows)?;
-            for value in parts.values_mut().chain(sets.iter_mut().map(|set| &mut set.expr.expr)) {
-                *value = replace_placeholders(std::mem::take(value), WINDOW, &results)?;
-            }
+        if parts.windows.iter().any(has_set) {
+            plan = self.with_sets(plan, &mut parts)?.0;
         }
-        if !sets.is_empty() {
-            let (unnested, results) = self.unnest_select_list(plan, sets)?;
-            plan = unnested;
-            for value in parts.values_mut() {
-                *value = replace_placeholders(std::mem::take(value), SET, &results)?;
-            }
+        if !parts.windows.is_empty() {
+            let results: Vec<Expr> = parts.windows.iter().map(|w| Expr::Column(result_column(w))).collect();
+            plan = window_plan(plan, std::mem::take(&mut parts.windows))?;
+            parts.rewrite(|value| replace_placeholders(value, WINDOW, &results))?;
+        }
+        plan = parts.export(plan)?;
+        if !parts.sets.is_empty() {
+            plan = self.with_sets(plan, &mut parts)?.0;
         }
         self.finish(plan, parts, select.distinct.as_ref(), keeps_open)
+    }
+
+    /// The groups for which HAVING holds; the expressions become ones over these.
+    fn grouped(
+        &self,
+        mut plan: LogicalPlan,
+        mut grouping: Grouping,
+        parts: &mut Expressions,
+        collected: &Collected,
+        scope: &Scope,
+    ) -> Result<LogicalPlan> {
+        if grouping.names_sets() {
+            let results;
+            (plan, results) = self.with_sets(plan, parts)?;
+            grouping.with_sets(&results)?;
+        }
+        parts.rewrite(|value| self.over_groups(value, &mut grouping, scope))?;
+        self.check_direct_arguments(collected, &mut grouping, scope)?;
+        let mut aggregates = collected.aggregates.take();
+        if aggregates.is_empty() && grouping.is_empty() {
+            // One group of all rows, of which nothing is asked.
+            aggregates
+                .push(resolve::aggregate(&self.cx(), AggregateCall { star: true, ..AggregateCall::plain("count", Vec::new()) })?.expr);
+        }
+        let groups = parts.export(grouping.plan(plan, aggregates)?)?;
+        parts.having.take().into_iter().try_fold(groups, filter)
+    }
+
+    /// The rows of the set-returning functions, and the result of each.
+    fn with_sets(&self, plan: LogicalPlan, parts: &mut Expressions) -> Result<(LogicalPlan, Vec<Expr>)> {
+        let (plan, results) = self.unnest_select_list(plan, std::mem::take(&mut parts.sets))?;
+        parts.rewrite(|value| replace_placeholders(value, SET, &results))?;
+        Ok((plan, results))
     }
 
     /// The rows of FROM; when an aggregate tells their order, with that.
     fn with_row_order(&self, select: &Select, plan: LogicalPlan) -> Result<(LogicalPlan, Collected)> {
         let is_one = matches!(select.from.as_slice(), [item] if item.joins.is_empty());
         let numbered = if is_one && called(select, tells_order).is_some() { self.numbered_by_sort(&plan)? } else { None };
-        Ok(match numbered {
-            Some((plan, order)) => (plan, Collected { row_order: Some(order), ..Collected::default() }),
-            None => (plan, Collected::default()),
-        })
+        let (numbered, row_order) = numbered.unzip();
+        let has_groups = matches!(&select.group_by, sqlparser::ast::GroupByExpr::Expressions(items, _) if !items.is_empty());
+        Ok((numbered.unwrap_or(plan), Collected { row_order, has_groups, ..Collected::default() }))
     }
 
     /// Binds select list, ORDER BY, DISTINCT ON and HAVING over the rows of FROM.
@@ -215,11 +227,10 @@ impl Binder<'_> {
             Some(tree) => {
                 let inside = env.inside("HAVING", true, false).filtering();
                 let condition = self.condition(tree, &inside, "HAVING")?;
-                env.absorb(&inside);
                 Some(condition)
             }
         };
-        Ok(Expressions { outputs, order: items, distinct_on, having })
+        Ok(Expressions { outputs, order: items, distinct_on, having, windows: Vec::new(), sets: Vec::new(), exported: Vec::new() })
     }
 
     /// The output columns of a select list.
@@ -270,20 +281,15 @@ impl Binder<'_> {
                         },
                     }
                 }
-                SelectItem::UnnamedExpr(Tree::CompoundFieldAccess { root, access_chain }) if super::rows::is_star(access_chain) => {
-                    let (_, before) = access_chain.split_last().unwrap_or((&access_chain[0], &[]));
-                    let row = match before {
-                        [] => root.as_ref().clone(),
-                        before => Tree::CompoundFieldAccess { root: root.clone(), access_chain: before.to_vec() },
-                    };
-                    outputs.extend(row_outputs(&self.expression(&row, env)?)?);
-                }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(tree), _) => {
                     outputs.extend(row_outputs(&self.expression(tree, env)?)?);
                 }
                 SelectItem::UnnamedExpr(Tree::Identifier(ident)) if ident.value == NO_COLUMN => {}
                 SelectItem::ExprWithAliases { .. } => return Err(BindError::unsupported("several names for one column")),
-                SelectItem::UnnamedExpr(tree) => outputs.push(self.output(tree, super::output_name::of(tree), env)?),
+                SelectItem::UnnamedExpr(tree) => match super::rows::starred(tree) {
+                    Some(row) => outputs.extend(row_outputs(&self.expression(&row, env)?)?),
+                    None => outputs.push(self.output(tree, super::output_name::of(tree), env)?),
+                },
                 SelectItem::ExprWithAlias { expr, alias } => outputs.push(self.output(expr, folded(alias), env)?),
             }
         }
@@ -310,11 +316,20 @@ impl Binder<'_> {
 
     fn output(&self, tree: &Tree, name: String, env: &Environment<'_>) -> Result<Output> {
         let value = self.expression(tree, env)?;
+        if let Some(collected) = env.collected.filter(|_| functions::effects::has_subquery(&value.expr)) {
+            collected.with_subqueries.borrow_mut().push((unnested(tree).clone(), value.clone()));
+        }
         let origin = match &value.expr {
             Expr::Column(_) => env.scope.tables.iter().flat_map(|t| &t.columns).find(|c| c.value.expr == value.expr).and_then(|c| c.origin),
             _ => None,
         };
         Ok(Output { name, value, origin })
+    }
+
+    /// An expression that may repeat an item of the select list.
+    pub(super) fn listed_or_new(&self, tree: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
+        let listed = env.collected.and_then(|all| all.with_subqueries.borrow().iter().find(|(item, _)| item == unnested(tree)).cloned());
+        listed.map_or_else(|| self.expression(tree, env), |(_, value)| Ok(value))
     }
 
     /// An ORDER BY item means an output column by name or number, or else an expression over the rows.
@@ -338,10 +353,10 @@ impl Binder<'_> {
             }
             _ => {}
         }
-        let value = self.expression(&item.expr, env)?;
+        let value = self.listed_or_new(&item.expr, env)?;
         // The same expression as an output column: that column.
         let is_same = |o: &Output| o.value.expr == value.expr && o.value.collation == value.collation;
-        match outputs.iter().position(|o| is_same(o) && !value.expr.is_volatile()) {
+        match outputs.iter().position(is_same) {
             Some(at) => Ok(OrderItem::Output(at)),
             None => Ok(OrderItem::Value(value)),
         }
@@ -351,7 +366,6 @@ impl Binder<'_> {
         let visible = parts.outputs.len();
         let cx = self.cx();
         let mut outputs = parts.outputs;
-        let is_distinct = matches!(distinct, Some(DistinctTree::Distinct));
         let keeps_parameters = keeps_open && distinct.is_none();
         let is_parameter = |output: &Output| keeps_parameters && resolve::is_open_parameter(&output.value);
         let is_open = |output: &Output| is_parameter(output) || output.value.is_unknown() && matches!(output.value.expr, Expr::Literal(..));
@@ -383,30 +397,14 @@ impl Binder<'_> {
             }));
         }
         refuse_conflicts(&outputs, order.iter().map(|(at, ..)| *at).chain(on.iter().copied()))?;
-        let mut relation = self.project(plan, outputs)?;
-        if is_distinct {
-            relation = self.distinct(relation)?;
-        }
-        let keys = |relation: &Relation| -> Result<Vec<SortKey>> {
-            let key = |&(at, descending, nulls_first): &(usize, bool, bool)| {
-                let expr = resolve::sort_key_expr(&cx, relation.columns[at].value.clone())?;
-                Ok(SortKey { expr, descending, nulls_first })
-            };
-            order.iter().map(key).collect()
+        // Volatile functions are called for the rows in their order, and not for those beyond a limit.
+        let is_late = |at: usize| outputs[at].value.expr.is_volatile() && order.iter().all(|(key, ..)| *key != at);
+        let relation = match distinct.is_none() && !order.is_empty() && (0..visible).any(is_late) {
+            true => self.sorted_first(plan, outputs, &order)?,
+            false => self.sorted_last(self.project(plan, outputs)?, &order, distinct, &on)?,
         };
-        if !on.is_empty() {
-            relation = self.distinct_on(relation, &on, &order, keys).map_err(|error| match distinct {
-                Some(DistinctTree::On(trees)) if !trees.is_empty() => self.at_beginning(&trees[0], error),
-                _ => error,
-            })?;
-        }
-        let sort: Vec<SortExpr> =
-            keys(&relation)?.into_iter().map(|k| SortExpr { expr: k.expr.expr, asc: !k.descending, nulls_first: k.nulls_first }).collect();
-        relation.plan = sorted(relation.plan, sort);
-        if relation.columns.len() > visible {
-            relation.columns.truncate(visible);
-            relation = self.project(relation.plan, relation.columns)?;
-        }
+        let relation =
+            if relation.columns.len() > visible { self.project(relation.plan, relation.columns[..visible].to_vec())? } else { relation };
         for (column, literal) in relation.columns.iter().zip(open) {
             if let Some(literal) = literal {
                 self.open_literals.borrow_mut().insert(column.value.expr.clone(), literal);
@@ -415,14 +413,40 @@ impl Binder<'_> {
         Ok(relation)
     }
 
+    fn order_keys(&self, outputs: &[Output], order: &[OrderPlace]) -> Result<Vec<SortKey>> {
+        let key = |&(at, descending, nulls_first): &OrderPlace| {
+            Ok(SortKey { expr: resolve::sort_key_expr(&self.cx(), outputs[at].value.clone())?, descending, nulls_first })
+        };
+        order.iter().map(key).collect()
+    }
+
+    fn in_order(&self, plan: LogicalPlan, outputs: &[Output], order: &[OrderPlace]) -> Result<LogicalPlan> {
+        let keys = self.order_keys(outputs, order)?.into_iter().map(|key| SortExpr::new(key.expr.expr, !key.descending, key.nulls_first));
+        Ok(sorted(plan, keys.collect()))
+    }
+
+    /// The sort, and then the outputs that are none of its keys.
+    fn sorted_first(&self, mut plan: LogicalPlan, mut outputs: Vec<Output>, order: &[OrderPlace]) -> Result<Relation> {
+        for (at, ..) in order {
+            (plan, outputs[*at].value) = self.extend(plan, outputs[*at].value.clone())?;
+        }
+        self.project(self.in_order(plan, &outputs, order)?, outputs)
+    }
+
+    /// DISTINCT, and then the sort.
+    fn sorted_last(&self, relation: Relation, order: &[OrderPlace], distinct: Option<&DistinctTree>, on: &[usize]) -> Result<Relation> {
+        let relation = match distinct {
+            Some(DistinctTree::Distinct) => self.distinct(relation)?,
+            Some(DistinctTree::On(trees)) if !trees.is_empty() => {
+                self.distinct_on(relation, on, order).map_err(|error| self.at_beginning(&trees[0], error))?
+            }
+            _ => relation,
+        };
+        Ok(Relation { plan: self.in_order(relation.plan, &relation.columns, order)?, ..relation })
+    }
+
     /// The first row, in the order of ORDER BY, of each set of rows with equal ON values.
-    fn distinct_on(
-        &self,
-        relation: Relation,
-        on: &[usize],
-        order: &[(usize, bool, bool)],
-        keys: impl Fn(&Relation) -> Result<Vec<SortKey>>,
-    ) -> Result<Relation> {
+    fn distinct_on(&self, relation: Relation, on: &[usize], order: &[OrderPlace]) -> Result<Relation> {
         let leading = order.iter().take(on.len()).all(|(at, ..)| on.contains(at));
         if !leading {
             let message = "SELECT DISTINCT ON expressions must match initial ORDER BY expressions";
@@ -432,7 +456,7 @@ impl Binder<'_> {
         for &at in on {
             partition_by.push(resolve::group_key_expr(&self.cx(), relation.columns[at].value.clone())?.expr);
         }
-        let number = self.row_number(partition_by, keys(&relation)?)?;
+        let number = self.row_number(partition_by, self.order_keys(&relation.columns, order)?)?;
         let mut numbered = self.with_window(relation, number)?;
         let Some(number) = numbered.columns.pop() else { return Ok(numbered) };
         let one = resolve::literal(&common::datum::Datum::Int8(1), common::types::Scalar::Int8.into());
@@ -450,14 +474,27 @@ fn refuse_conflicts(outputs: &[Output], places: impl Iterator<Item = usize>) -> 
 }
 
 impl Expressions {
-    /// All expressions that are bound over the rows.
-    fn values_mut(&mut self) -> impl Iterator<Item = &mut Expr> {
+    /// The plan with columns for what subqueries name, as far as it can be computed by now.
+    fn export(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        let mut ready = self.exported.extract_if(.., |(_, value)| placeholders(value, WINDOW).is_empty());
+        ready.try_fold(plan, |plan, (column, value)| super::relation::with_column(plan, column, value))
+    }
+
+    /// Says all expressions over the next step's rows.
+    fn rewrite(&mut self, mut step: impl FnMut(Expr) -> Result<Expr>) -> Result<()> {
         let outputs = self.outputs.iter_mut().map(|o| &mut o.value.expr);
         let order = self.order.iter_mut().filter_map(|(item, ..)| match item {
             OrderItem::Value(value) => Some(&mut value.expr),
             OrderItem::Output(_) => None,
         });
-        outputs.chain(order).chain(self.distinct_on.iter_mut().map(|v| &mut v.expr)).chain(self.having.iter_mut())
+        let sets = self.sets.iter_mut().map(|set| &mut set.expr.expr);
+        let collected = self.windows.iter_mut().chain(sets).chain(self.exported.iter_mut().map(|(_, value)| value));
+        for value in
+            outputs.chain(order).chain(self.distinct_on.iter_mut().map(|v| &mut v.expr)).chain(self.having.iter_mut()).chain(collected)
+        {
+            *value = step(std::mem::take(value))?;
+        }
+        Ok(())
     }
 }
 
@@ -466,7 +503,7 @@ pub(crate) const WINDOW: &str = "\u{1}w";
 pub(crate) const SET: &str = "\u{1}s";
 
 /// The columns of a row as output columns.
-fn row_outputs(row: &TypedExpr) -> Result<Vec<Output>> {
+pub(super) fn row_outputs(row: &TypedExpr) -> Result<Vec<Output>> {
     Ok(super::rows::fields(row)?.into_iter().map(|(name, value)| Output { name, value, origin: None }).collect())
 }
 
@@ -479,6 +516,11 @@ pub(crate) fn placeholder(kind: &str, at: usize) -> Expr {
 pub(crate) fn placeholders(expr: &Expr, kind: &str) -> Vec<usize> {
     let is_one = |c: &&Column| c.relation.as_ref().is_some_and(|r| r.table() == kind);
     expr.column_refs().into_iter().filter(is_one).filter_map(|c| c.name.parse().ok()).collect()
+}
+
+/// Whether an expression calls a set-returning function.
+pub(crate) fn has_set(expr: &Expr) -> bool {
+    !placeholders(expr, SET).is_empty()
 }
 
 pub(crate) fn replace_placeholders(expr: Expr, kind: &str, results: &[Expr]) -> Result<Expr> {
@@ -524,12 +566,6 @@ pub(crate) fn window_plan(plan: LogicalPlan, windows: Vec<Expr>) -> Result<Logic
 /// What carries a value in a plan.
 pub(crate) fn arrow_type(value: &TypedExpr, plan: &LogicalPlan) -> Result<DataType> {
     Ok(value.expr.get_type(plan.schema())?)
-}
-
-fn absorb(outer: Option<&Environment<'_>>, env: &Environment<'_>) {
-    if let Some(outer) = outer {
-        outer.absorb(env);
-    }
 }
 
 pub(crate) fn missing_from(table: &str) -> BindError {

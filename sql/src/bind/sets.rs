@@ -2,7 +2,6 @@
 //!
 //! A call gives each row a list; unnesting makes rows of it. Several lists beside each other are padded with NULLs to the longest.
 
-use common::composites::RowType;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
@@ -24,7 +23,7 @@ use super::scope::{Scope, ScopeTable, folded};
 use super::select::{SET, placeholders, replace_placeholders};
 use super::type_name::NamedType;
 use crate::error::{BindError, Result};
-use crate::rewrites::ROWS_FROM;
+use crate::from_syntax::ROWS_FROM;
 use crate::series::{Series, SeriesTable};
 
 /// A function in FROM.
@@ -34,6 +33,19 @@ pub(crate) struct FunctionItem<'t> {
     pub(crate) alias: Option<&'t TableAlias>,
     pub(crate) with_ordinality: bool,
 }
+
+/// One function of a FROM item, bound.
+struct FromCall {
+    /// Of a column that has no other.
+    name: String,
+    set: SetReturning,
+    definitions: Vec<(String, NamedType)>,
+    /// Its rows are filled from a document, and not known to be of their domain.
+    is_populated: bool,
+}
+
+/// The place of such a function's arguments, as messages call it.
+const IN_FROM: &str = "functions in FROM";
 
 impl<'t> FunctionItem<'t> {
     /// The call of a FROM item, when it is one.
@@ -81,276 +93,168 @@ impl Binder<'_> {
         keeps_left: bool,
         (outer, ctes): (Option<&Environment<'_>>, Option<&Ctes<'_>>),
     ) -> Result<Source> {
+        let env = Environment::new(&left.scope, outer, ctes, IN_FROM);
+        let mut calls = self.calls_of(item, &env)?;
+        let name = item.alias.map(|alias| folded(&alias.name)).or_else(|| calls.first().map(|call| call.name.clone())).unwrap_or_default();
+        let (mut is_value, mut row_type) = (false, None);
+        if let [only] = calls.as_mut_slice() {
+            only.name.clone_from(&name);
+            if let ([(_, ty)], false, false) = (only.set.columns.as_slice(), only.set.of_records, item.with_ordinality) {
+                match ty.scalar {
+                    Scalar::Row(row) if !ty.is_array => row_type = Some(row).filter(|row| !row.definition().is_anonymous()),
+                    _ => is_value = only.definitions.is_empty(),
+                }
+            }
+        }
+        let mut sets: Vec<SetReturning> = calls.iter().map(|call| call.set.clone()).collect();
+        let mut plan = left.plan;
+        if item.with_ordinality {
+            // Counting a set's rows is no second call.
+            for set in &mut sets {
+                (plan, set.expr) = self.extend(plan, set.expr.clone())?;
+            }
+            sets.push(resolve::ordinality(&sets));
+        }
+        let (plan, results) = self.unnest(plan, sets, keeps_left)?;
+        let mut results = results.into_iter();
+        let mut outputs = Vec::new();
+        for call in &calls {
+            outputs.extend(self.columns_of_call(call, results.by_ref().take(call.set.columns.len()).collect(), !keeps_left)?);
+        }
+        outputs.extend(results);
+        let kept = plan.schema().columns();
+        let (plan, columns) = self.put_beside(plan, kept, outputs)?;
+        let relation = Relation { plan, columns };
+        let mut table =
+            ScopeTable { name, is_value, columns: scope_columns(&relation)?, row_type, optional: keeps_left, ..ScopeTable::default() };
+        if let Some(alias) = item.alias {
+            rename_scope(&mut table, alias)?;
+        }
+        let mut scope = left.scope;
+        scope.append(Scope { tables: vec![table] })?;
+        Ok(Source { plan: relation.plan, scope })
+    }
+
+    /// The calls of a FROM item: one, or several for ROWS FROM and for `unnest(a, b)`.
+    fn calls_of(&self, item: &FunctionItem<'_>, env: &Environment<'_>) -> Result<Vec<FromCall>> {
+        let cx = self.cx();
         let routines = self.routines(&item.name)?;
-        let function = match routines.first() {
+        let name = match routines.first() {
             Some(routine) => routine.name.clone(),
             None => super::call::function_name(&item.name)?,
         };
-        if function == ROWS_FROM {
-            return self.rows_from(left, item, keeps_left, (outer, ctes));
+        if name == ROWS_FROM {
+            return self.rows_from(item, env);
         }
-        let env = Environment::new(&left.scope, outer, ctes, "functions in FROM");
-        let (args, routine) = match routines.as_slice() {
-            [] => (self.function_arguments(&item.args, &env)?, None),
-            routines => {
-                let given = self.given(&item.args, &env)?;
-                let record = super::routines::defined_row(item.alias, &self.settings)?;
-                let call = self.routine_call(routines, &item.name, &given, record)?;
-                if record.is_none() && call.as_ref().is_some_and(|call| call.value.ty == Scalar::Record.into()) {
-                    let message = "a column definition list is required for functions returning \"record\"";
-                    return Err(BindError::new(SqlState::SYNTAX_ERROR, message));
-                }
-                (given.positional, call)
+        let definitions = self.definitions(item.alias)?;
+        let record = super::routines::defined_row(item.alias, &self.settings)?;
+        let call =
+            |set| FromCall { name: name.clone(), set, definitions: definitions.clone(), is_populated: name.contains("_populate_record") };
+        let given = self.given(&item.args, env)?;
+        if !routines.is_empty()
+            && let Some(found) = self.routine_call(&routines, &item.name, &given, record)?
+        {
+            if record.is_none() && found.value.ty == Scalar::Record.into() {
+                return Err(definition_list("is required for functions returning \"record\""));
             }
+            let columns = vec![(found.routine.column.clone().unwrap_or_default(), found.value.ty)];
+            let set =
+                if found.routine.returns_set { found.into_set() } else { SetReturning { columns, ..resolve::set_of_one(found.value) } };
+            return Ok(vec![call(set)]);
+        }
+        let (mut args, variadic) = given.arranged(&name)?;
+        if resolve::is_aggregate(&name) {
+            return Err(BindError::new(SqlState::GROUPING_ERROR, format!("aggregate functions are not allowed in {IN_FROM}")));
+        }
+        if record.is_some() && resolve::is_defined_record_set(&name) {
+            let columns = definitions.iter().map(|(name, named)| (name.clone(), named.ty)).collect();
+            return Ok(vec![call(resolve::defined_record_set(&cx, &name, &args, columns)?)]);
+        }
+        if let (Some(record), Some(base), true) = (record, args.first_mut(), name.contains("_populate_record"))
+            && base.ty == Scalar::Record.into()
+        {
+            *base = self.cast_to(base.clone(), record)?;
+        }
+        let sets = match name.as_str() {
+            "unnest" if args.len() > 1 => {
+                args.into_iter().map(|arg| resolve::set_returning(&cx, &name, vec![arg])).collect::<Result<_, _>>()?
+            }
+            _ if resolve::is_set_returning(&name) => vec![resolve::set_returning(&cx, &name, args)?],
+            _ => vec![resolve::set_of_one(resolve::call(&cx, &name, args, variadic)?)],
         };
-        if let Some(outer) = outer {
-            outer.absorb(&env);
-        }
-        let column_name = item.alias.map_or_else(|| function.clone(), |a| folded(&a.name));
-        let defined = if routine.is_some() { None } else { self.defined_set(&function, &args, item.alias)? };
-        let is_record = defined.is_some();
-        let (plan, columns) = if let Some(call) = routine {
-            let column = call.routine.column.clone().unwrap_or_else(|| column_name.clone());
-            if call.routine.returns_set {
-                let mut sets = vec![call.into_set()];
-                if item.with_ordinality {
-                    sets.push(resolve::ordinality(&sets));
+        sets.into_iter().map(|set| as_defined(set, record).map(call)).collect()
+    }
+
+    /// ROWS FROM: several functions side by side. One that has a column definition list is parsed as a query of it.
+    fn rows_from(&self, item: &FunctionItem<'_>, env: &Environment<'_>) -> Result<Vec<FromCall>> {
+        let mut calls = Vec::with_capacity(item.args.len());
+        for arg in &item.args {
+            let FunctionArg::Unnamed(FunctionArgExpr::Expr(tree)) = arg else {
+                return Err(BindError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{arg}\"")));
+            };
+            let inner = match tree {
+                Tree::Function(Function { name, args: FunctionArguments::List(list), .. }) => {
+                    let alias = item.alias.filter(|_| item.args.len() == 1);
+                    Some(FunctionItem { name: name.clone(), args: list.args.clone(), alias, with_ordinality: false })
                 }
-                self.unnest(left.plan, sets, &column, keeps_left)?
-            } else {
-                self.set_of_one(left.plan, call.value, item.with_ordinality, &column)?
-            }
-        } else if is_record || resolve::is_set_returning(&function) {
-            let is_alone = left.scope.tables.is_empty() && function == "generate_series" && !item.with_ordinality;
-            let constants = if is_alone { args.clone() } else { Vec::new() };
-            let sets = self.sets_of(&function, args, defined, item.with_ordinality)?;
-            match Series::of(&constants, sets[0].columns[0].1) {
-                Some(series) => self.series(series, &column_name, sets[0].columns[0].1)?,
-                None => self.unnest(left.plan, sets, &column_name, keeps_left)?,
-            }
-        } else {
-            let value = resolve::call(&self.cx(), &function, args, false)?;
-            self.set_of_one(left.plan, value, item.with_ordinality, &column_name)?
-        };
-        let (plan, columns, row_type) = self.fields_in_domains(plan, columns, &function, item.alias.filter(|_| !keeps_left))?;
-        let relation = Relation { plan, columns };
-        let columns = scope_columns(&relation)?;
-        let is_value = columns.len() == 1 && !is_record && row_type.is_none();
-        let mut table = ScopeTable { name: column_name, is_value, columns, row_type, ..ScopeTable::default() };
-        if let Some(alias) = item.alias {
-            rename_scope(&mut table, alias)?;
-        }
-        let mut scope = left.scope;
-        scope.append(Scope { tables: vec![table], merged: Vec::new() })?;
-        Ok(Source { plan: relation.plan, scope })
-    }
-
-    /// The columns of a function's rows. Rows of a type, and what a column definition list names, fulfil the conditions of their domains.
-    fn fields_in_domains(
-        &self,
-        plan: LogicalPlan,
-        columns: Vec<Output>,
-        function: &str,
-        alias: Option<&TableAlias>,
-    ) -> Result<(LogicalPlan, Vec<Output>, Option<RowType>)> {
-        let rows = columns.first().filter(|_| function.ends_with("_populate_recordset")).map(|column| column.value.ty.into());
-        let (plan, columns) = self.in_domains(plan, columns, rows.as_slice())?;
-        let (plan, columns, row_type) = self.expanded(plan, columns)?;
-        let definitions = alias.iter().flat_map(|alias| &alias.columns).filter_map(|column| column.data_type.as_ref());
-        let named = definitions.map(|ty| super::type_name::named_type(ty, &self.settings)).collect::<Result<Vec<_>>>()?;
-        let (plan, columns) = self.in_domains(plan, columns, &named)?;
-        Ok((plan, columns, row_type))
-    }
-
-    /// The first columns, which are of these types, with what the types' domains want of them.
-    fn in_domains(&self, mut plan: LogicalPlan, mut columns: Vec<Output>, types: &[NamedType]) -> Result<(LogicalPlan, Vec<Output>)> {
-        for (column, named) in columns.iter_mut().zip(types) {
-            let value = self.in_domain(column.value.clone(), named, false)?;
-            if value.expr != column.value.expr {
-                (plan, column.value) = self.extend(plan, value)?;
+                Tree::Subquery(query) => query.body.as_select().and_then(|select| FunctionItem::of(&select.from.first()?.relation)),
+                _ => None,
+            };
+            match inner {
+                Some(inner) => calls.extend(self.calls_of(&inner, env)?),
+                None => {
+                    let set = resolve::set_of_one(resolve::settle_unknown(&self.cx(), self.expression(tree, env)?)?);
+                    calls.push(FromCall { name: super::output_name::of(tree), set, definitions: Vec::new(), is_populated: false });
+                }
             }
         }
-        Ok((plan, columns))
+        Ok(calls)
     }
 
-    /// A function in FROM that answers rows of a type gives their columns.
-    fn expanded(&self, mut plan: LogicalPlan, columns: Vec<Output>) -> Result<(LogicalPlan, Vec<Output>, Option<RowType>)> {
-        let Some((first, rest)) = columns.split_first() else { return Ok((plan, columns, None)) };
-        let (Scalar::Row(row), false) = (first.value.ty.scalar, first.value.ty.is_array) else { return Ok((plan, columns, None)) };
-        let mut expanded = Vec::with_capacity(rest.len() + 1);
-        for (name, value) in super::rows::fields(&first.value)? {
-            let (extended, value) = self.extend(plan, value)?;
-            plan = extended;
-            expanded.push(Output { name, value, origin: None });
+    /// The columns of a column definition list.
+    fn definitions(&self, alias: Option<&TableAlias>) -> Result<Vec<(String, NamedType)>> {
+        let typed = alias.iter().flat_map(|alias| &alias.columns).filter_map(|column| Some((&column.name, column.data_type.as_ref()?)));
+        typed.map(|(name, ty)| Ok((folded(name), super::type_name::named_type(ty, &self.settings)?))).collect()
+    }
+
+    /// What FROM shows of a call's results: of rows, their columns. With `checks` they fulfil the conditions of their domains.
+    fn columns_of_call(&self, call: &FromCall, mut columns: Vec<Output>, checks: bool) -> Result<Vec<Output>> {
+        if let ([only], false) = (columns.as_mut_slice(), call.set.of_records) {
+            if only.name.is_empty() {
+                only.name.clone_from(&call.name);
+            }
+            if call.is_populated && checks {
+                only.value = self.in_domain(only.value.clone(), &only.value.ty.into(), false)?;
+            }
+            if only.value.ty.row_definition().is_some() {
+                columns = super::select::row_outputs(&only.value)?;
+            }
         }
-        expanded.extend(rest.iter().cloned());
-        let named = Some(row).filter(|row| !row.definition().is_anonymous() && rest.is_empty());
-        Ok((plan, expanded, named))
+        for (column, (_, named)) in columns.iter_mut().zip(&call.definitions).filter(|_| checks) {
+            column.value = self.in_domain(column.value.clone(), named, false)?;
+        }
+        Ok(columns)
+    }
+
+    /// The elements of an array as the rows of a query.
+    pub(super) fn elements_of(&self, array: TypedExpr) -> Result<Relation> {
+        let (plan, columns) =
+            self.unnest(super::relation::one_row(), vec![resolve::set_returning(&self.cx(), "unnest", vec![array])?], false)?;
+        Ok(Relation { plan, columns })
     }
 
     /// A long series: a scan that makes its numbers.
-    fn series(&self, series: Series, name: &str, ty: SqlType) -> Result<(LogicalPlan, Vec<Output>)> {
+    fn series(&self, series: Series, ty: SqlType) -> Result<(LogicalPlan, Vec<Output>)> {
         let alias = datafusion::common::TableReference::bare(self.unique("q"));
-        let column = super::plan_name(name, &format!("{}_0", alias.table()));
+        let column = super::plan_name("generate_series", &format!("{}_0", alias.table()));
         let source = provider_as_source(std::sync::Arc::new(SeriesTable::new(series, &column)));
         let scan = LogicalPlan::TableScan(TableScanBuilder::new(alias.clone(), source).build()?);
         let value = TypedExpr::new(Expr::Column(Column::new(Some(alias), column)), ty);
-        Ok((scan, vec![Output { name: name.to_owned(), value, origin: None }]))
-    }
-
-    /// ROWS FROM: several functions side by side.
-    fn rows_from(
-        &self,
-        left: Source,
-        item: &FunctionItem<'_>,
-        keeps_left: bool,
-        (outer, ctes): (Option<&Environment<'_>>, Option<&Ctes<'_>>),
-    ) -> Result<Source> {
-        let env = Environment::new(&left.scope, outer, ctes, "functions in FROM");
-        let mut sets = Vec::with_capacity(item.args.len() + 1);
-        for arg in &item.args {
-            let FunctionArg::Unnamed(FunctionArgExpr::Expr(Tree::Function(call))) = arg else {
-                return Err(BindError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{arg}\"")));
-            };
-            if let Some(set) = self.routine_set(call, &env)? {
-                sets.push(set);
-                continue;
-            }
-            let function = super::call::function_name(&call.name)?;
-            let args = match &call.args {
-                FunctionArguments::List(list) => self.function_arguments(&list.args, &env)?,
-                _ => Vec::new(),
-            };
-            if !resolve::is_set_returning(&function) {
-                return Err(BindError::unsupported(format!("{function}(), which returns no set, in ROWS FROM")));
-            }
-            let first = sets.len();
-            sets.extend(self.sets_of(&function, args, None, false)?);
-            for set in &mut sets[first..] {
-                for (name, _) in &mut set.columns {
-                    if name.is_empty() {
-                        name.clone_from(&function);
-                    }
-                }
-            }
-        }
-        if item.with_ordinality {
-            sets.push(resolve::ordinality(&sets));
-        }
-        if let Some(outer) = outer {
-            outer.absorb(&env);
-        }
-        let (plan, columns) = self.unnest(left.plan, sets, "", keeps_left)?;
-        let relation = self.with_fields(plan, columns)?;
-        let name = item.alias.map(|alias| folded(&alias.name)).unwrap_or_default();
-        let mut table = ScopeTable { name, columns: scope_columns(&relation)?, ..ScopeTable::default() };
-        if let Some(alias) = item.alias {
-            rename_scope(&mut table, alias)?;
-        }
-        let mut scope = left.scope;
-        scope.append(Scope { tables: vec![table], merged: Vec::new() })?;
-        Ok(Source { plan: relation.plan, scope })
-    }
-
-    /// The set of a function that a user made.
-    fn routine_set(&self, call: &Function, env: &Environment<'_>) -> Result<Option<SetReturning>> {
-        let routines = self.routines(&call.name)?;
-        if routines.is_empty() {
-            return Ok(None);
-        }
-        let found = self.routine_call(&routines, &call.name, &self.given_arguments(call, env)?, None)?;
-        let Some(found) = found else { return Ok(None) };
-        if !found.routine.returns_set {
-            return Err(BindError::unsupported(format!("{}(), which returns no set, in ROWS FROM", found.routine.name)));
-        }
-        let name = found.routine.name.clone();
-        let mut set = found.into_set();
-        set.columns.iter_mut().filter(|(column, _)| column.is_empty()).for_each(|(column, _)| column.clone_from(&name));
-        Ok(Some(set))
-    }
-
-    /// Columns that are rows give their columns.
-    fn with_fields(&self, mut plan: LogicalPlan, columns: Vec<Output>) -> Result<Relation> {
-        let mut all = Vec::with_capacity(columns.len());
-        for column in columns {
-            if !matches!(column.value.ty.scalar, Scalar::Row(_)) || column.value.ty.is_array {
-                all.push(column);
-                continue;
-            }
-            for (name, value) in super::rows::fields(&column.value)? {
-                let (extended, value) = self.extend(plan, value)?;
-                plan = extended;
-                all.push(Output { name, value, origin: None });
-            }
-        }
-        Ok(Relation { plan, columns: all })
-    }
-
-    /// The set of a function whose columns a column definition list names.
-    fn defined_set(&self, function: &str, args: &[TypedExpr], alias: Option<&TableAlias>) -> Result<Option<SetReturning>> {
-        let definitions = alias.map(|a| a.columns.as_slice()).unwrap_or_default();
-        if definitions.is_empty() || definitions.iter().any(|column| column.data_type.is_none()) {
-            return Ok(None);
-        }
-        if !resolve::is_defined_record_set(function) {
-            let message = "a column definition list is only allowed for functions returning \"record\"";
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, message));
-        }
-        let mut columns = Vec::with_capacity(definitions.len());
-        for column in definitions {
-            if let Some(data_type) = &column.data_type {
-                columns.push((folded(&column.name), super::type_name::sql_type(data_type, &self.settings)?));
-            }
-        }
-        Ok(Some(resolve::defined_record_set(&self.cx(), function, args, columns)?))
-    }
-
-    /// The lists of a set-returning function in FROM: one, or several for `unnest(a, b)`, and their rows' numbers.
-    fn sets_of(
-        &self,
-        function: &str,
-        args: Vec<TypedExpr>,
-        defined: Option<SetReturning>,
-        with_ordinality: bool,
-    ) -> Result<Vec<SetReturning>> {
-        let cx = self.cx();
-        let mut sets = Vec::with_capacity(args.len() + 1);
-        if let Some(defined) = defined {
-            sets.push(defined);
-        } else if function == "unnest" && args.len() > 1 {
-            for arg in args {
-                sets.push(resolve::set_returning(&cx, function, vec![arg])?);
-            }
-        } else {
-            sets.push(resolve::set_returning(&cx, function, args)?);
-        }
-        if with_ordinality {
-            sets.push(resolve::ordinality(&sets));
-        }
-        Ok(sets)
-    }
-
-    /// A function in FROM that answers one value: one row.
-    fn set_of_one(&self, plan: LogicalPlan, value: TypedExpr, with_ordinality: bool, name: &str) -> Result<(LogicalPlan, Vec<Output>)> {
-        let (mut plan, value) = self.extend(plan, value)?;
-        let mut columns = vec![Output { name: name.to_owned(), value, origin: None }];
-        if with_ordinality {
-            let one = resolve::literal(&common::datum::Datum::Int8(1), Scalar::Int8.into());
-            let (extended, value) = self.extend(plan, one)?;
-            plan = extended;
-            columns.push(Output { name: "ordinality".into(), value, origin: None });
-        }
-        Ok((plan, columns))
+        Ok((scan, vec![Output { name: String::new(), value, origin: None }]))
     }
 
     /// The sets of a select list; the result of each, in order. A set whose arguments name another's result is unnested after that one.
     pub(crate) fn unnest_select_list(&self, plan: LogicalPlan, sets: Vec<SetReturning>) -> Result<(LogicalPlan, Vec<Expr>)> {
-        if let ([set], LogicalPlan::EmptyRelation(empty)) = (sets.as_slice(), &plan)
-            && let (true, Some(series)) = (empty.produce_one_row, Series::of_set(set))
-        {
-            let (plan, columns) = self.series(series, "", set.columns[0].1)?;
-            return Ok((plan, columns.into_iter().map(|column| column.value.expr).collect()));
-        }
         let mut plan = plan;
         let mut results: Vec<Option<Expr>> = vec![None; sets.len()];
         while results.iter().any(Option::is_none) {
@@ -364,7 +268,7 @@ impl Binder<'_> {
                 set.expr.expr = replace_placeholders(set.expr.expr, SET, &known)?;
                 together.push(set);
             }
-            let (unnested, columns) = self.unnest(plan, together, "", false)?;
+            let (unnested, columns) = self.unnest(plan, together, false)?;
             plan = unnested;
             for (at, column) in round.into_iter().zip(columns) {
                 results[at] = Some(column.value.expr);
@@ -374,7 +278,12 @@ impl Binder<'_> {
     }
 
     /// Unnests lists beside each other, padded with NULLs to the longest; the other columns stay. One output for each column of each set.
-    fn unnest(&self, plan: LogicalPlan, sets: Vec<SetReturning>, name: &str, keeps_empty: bool) -> Result<(LogicalPlan, Vec<Output>)> {
+    fn unnest(&self, plan: LogicalPlan, sets: Vec<SetReturning>, keeps_empty: bool) -> Result<(LogicalPlan, Vec<Output>)> {
+        if let ([set], LogicalPlan::EmptyRelation(empty)) = (sets.as_slice(), &plan)
+            && let (true, Some(series)) = (empty.produce_one_row, Series::of_set(set))
+        {
+            return self.series(series, set.columns[0].1);
+        }
         let kept = plan.schema().columns();
         // Unnesting takes the qualifier from a column's name: what is unnested has a name of its own.
         let mut exprs: Vec<Expr> = kept.iter().cloned().map(Expr::Column).collect();
@@ -383,19 +292,19 @@ impl Binder<'_> {
         for set in sets {
             let list = Column::from_name(self.unique("u"));
             exprs.push(set.expr.expr.alias(list.name.clone()));
-            outputs.push((Expr::Column(list.clone()), (set.of_records, set.as_row), set.columns));
+            outputs.push((Expr::Column(list.clone()), (set.of_records, set.as_row, set.expr.collation), set.columns));
             lists.push(list);
         }
         let handling = if keeps_empty { NullHandling::PreserveAndExpandEmpty } else { NullHandling::Drop };
         let options = UnnestOptions::new().with_null_handling(handling);
         let plan = LogicalPlanBuilder::from(plan).project(exprs)?.unnest_columns_with_options(lists, options)?.build()?;
         let mut results = Vec::new();
-        for (element, (of_records, as_row), fields) in outputs {
+        for (element, (of_records, as_row, collation), fields) in outputs {
             let part = |at: usize| datafusion::functions::core::expr_fn::get_field(element.clone(), at.to_string());
             if let Some(row) = as_row {
                 let parts = fields.into_iter().enumerate().map(|(at, (name, ty))| (name, TypedExpr::new(part(at), ty)));
                 let value = TypedExpr { ty: Scalar::Row(row).into(), ..resolve::row_value(parts.collect(), None, true) };
-                results.push(Output { name: name.to_owned(), value, origin: None });
+                results.push(Output { name: String::new(), value, origin: None });
                 continue;
             }
             for (at, (field, ty)) in fields.into_iter().enumerate() {
@@ -403,8 +312,7 @@ impl Binder<'_> {
                     true => part(at),
                     false => element.clone(),
                 };
-                let field = if field.is_empty() { name.to_owned() } else { field };
-                results.push(Output { name: field, value: TypedExpr::new(value, ty), origin: None });
+                results.push(Output { name: field, value: TypedExpr::new(value, ty).collated(collation), origin: None });
             }
         }
         self.put_beside(plan, kept, results)
@@ -426,10 +334,46 @@ impl Binder<'_> {
     }
 }
 
+/// The set of one of the server's functions, with rows as a column definition list says, if there is one.
+fn as_defined(mut set: SetReturning, record: Option<SqlType>) -> Result<SetReturning> {
+    let Some((record, wanted)) = record.and_then(|record| Some((record, record.row_definition()?))) else { return Ok(set) };
+    let ([(_, ty)], false) = (set.columns.as_mut_slice(), set.of_records) else {
+        return Err(definition_list("is redundant for a function with OUT parameters"));
+    };
+    let mismatch = |detail: String| {
+        Err(BindError::new(SqlState::DATATYPE_MISMATCH, "function return row and query-specified return row do not match")
+            .with_detail(&detail))
+    };
+    match ty.row_definition() {
+        None if *ty != Scalar::Record.into() => return Err(definition_list("is only allowed for functions returning \"record\"")),
+        None => {}
+        Some(row) if !row.is_anonymous() => return Err(definition_list("is redundant for a function returning a named composite type")),
+        Some(row) => {
+            let (count, expected) = (row.attributes.len(), wanted.attributes.len());
+            if count != expected {
+                let plural = if count == 1 { "" } else { "s" };
+                return mismatch(format!("Returned row contains {count} attribute{plural}, but query expects {expected}."));
+            }
+            let mut types = (1..).zip(row.attributes.iter().zip(&wanted.attributes).map(|(found, wanted)| (found.ty, wanted.ty)));
+            if let Some((place, (found, wanted))) = types.find(|(_, (found, wanted))| found.oid() != wanted.oid()) {
+                let (found, wanted) = (found.plain_name(), wanted.plain_name());
+                return mismatch(format!("Returned type {found} at ordinal position {place}, but query expects {wanted}."));
+            }
+        }
+    }
+    *ty = record;
+    Ok(set)
+}
+
+fn definition_list(fault: &str) -> BindError {
+    BindError::new(SqlState::SYNTAX_ERROR, format!("a column definition list {fault}"))
+}
+
 /// A call of a set-returning function where none may be.
 pub(crate) fn not_allowed(clause: &str) -> BindError {
     let message = match clause {
         "aggregate" | "window" => format!("{clause} function calls cannot contain set-returning function calls"),
+        IN_FROM => "set-returning functions must appear at top level of FROM".to_owned(),
         clause => format!("set-returning functions are not allowed in {clause}"),
     };
     let report = Report::new(SqlState::FEATURE_NOT_SUPPORTED, message);

@@ -81,7 +81,7 @@ impl Binder<'_> {
         if self.is_secured(info)? {
             return Ok(None);
         }
-        let scope = Scope { tables: vec![table.clone()], merged: Vec::new() };
+        let scope = Scope { tables: vec![table.clone()] };
         let Some(filter) = self.simple_condition(condition, &scope)? else { return Ok(None) };
         let env = Environment::new(&scope, None, None, "UPDATE");
         let mut values = Vec::with_capacity(assignments.len());

@@ -1,8 +1,6 @@
 //! Subqueries in expressions.
 //!
-//! A subquery is bound under a *junction*: an environment with the scope of the place where it stands, which collects the references that leave
-//! the subquery. EXISTS and IN stay as they are in filters where NULL counts as FALSE ([`Truth`]), and become joins; elsewhere both are said by
-//! counting.
+//! EXISTS and IN stay as they are in filters where NULL counts as FALSE ([`Truth`]), and become joins; elsewhere both are said by counting.
 
 use std::sync::Arc;
 
@@ -11,44 +9,31 @@ use std::cmp::Ordering;
 
 use common::sqlstate::SqlState;
 use common::types::Scalar;
-use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{Column, Spans};
+use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{Exists, InSubquery};
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Case, Expr, LogicalPlan, LogicalPlanBuilder, Subquery, lit};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, lit, when};
 use functions::resolve::{self, AggregateCall};
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::Query;
 
 use super::Binder;
 use super::environment::{Environment, Truth};
+use super::outer_references::{as_subquery, is_correlated};
 use super::relation::{Output, Relation, filter};
+use super::select::has_set;
 use crate::error::{BindError, Result};
 
-impl Binder<'_> {
-    /// Binds a subquery that stands in `env`; its outward references come with it.
-    fn subquery(&self, query: &Query, env: &Environment<'_>) -> Result<(Relation, Vec<Expr>)> {
-        let junction = Environment {
-            collected: env.collected,
-            aggregates_allowed: env.aggregates_allowed,
-            ..Environment::new(env.scope, env.outer, env.ctes, "subquery")
-        };
-        let relation = self.query(query, Some(&junction), env.ctes)?;
-        let references = junction.outer_references.borrow().clone();
-        self.pass_on(&references, env);
-        Ok((relation, references))
-    }
+/// The rows that decide a quantified comparison: those of which the operator says this.
+#[derive(Clone, Copy)]
+struct Sought<'a> {
+    op: &'a str,
+    truth: bool,
+}
 
-    /// Gives `env` the references that go beyond its own scope.
-    pub(crate) fn pass_on(&self, references: &[Expr], env: &Environment<'_>) {
-        let is_ours = |reference: &Expr| match reference {
-            Expr::OuterReferenceColumn(_, column) => {
-                let column = Expr::Column(column.clone());
-                env.scope.columns().any(|c| c.value.expr == column)
-            }
-            _ => false,
-        };
-        env.note_references(references.iter().filter(|r| !is_ours(r)).cloned());
+impl Binder<'_> {
+    /// Binds a subquery that stands in `env`.
+    fn subquery(&self, query: &Query, env: &Environment<'_>) -> Result<Relation> {
+        self.settled(self.query(query, Some(env), env.ctes)?)
     }
 
     fn one_column(relation: &Relation) -> Result<TypedExpr> {
@@ -60,222 +45,190 @@ impl Binder<'_> {
 
     /// `(SELECT …)` as a value.
     pub(crate) fn scalar_subquery(&self, query: &Query, env: &Environment<'_>) -> Result<TypedExpr> {
-        let (relation, references) = self.subquery(query, env)?;
-        let relation = self.settled(relation)?;
+        let relation = self.subquery(query, env)?;
         let value = Self::one_column(&relation)?;
-        Ok(TypedExpr { expr: scalar(relation.plan, references), ..value })
+        Ok(TypedExpr { expr: scalar(relation.plan), ..value })
     }
 
     /// `(SELECT …)` as a row of so many values.
     pub(crate) fn row_subquery(&self, query: &Query, width: usize, env: &Environment<'_>) -> Result<Vec<TypedExpr>> {
-        let (relation, references) = self.subquery(query, env)?;
+        self.row_values(self.subquery_of_width(query, width, env)?)
+    }
+
+    fn subquery_of_width(&self, query: &Query, width: usize, env: &Environment<'_>) -> Result<Relation> {
+        let relation = self.subquery(query, env)?;
         match relation.columns.len().cmp(&width) {
             Ordering::Less => Err(BindError::new(SqlState::SYNTAX_ERROR, "subquery has too few columns")),
-            Ordering::Equal => self.row_values(relation, &references),
+            Ordering::Equal => Ok(relation),
             Ordering::Greater => Err(BindError::new(SqlState::SYNTAX_ERROR, "subquery has too many columns")),
         }
     }
 
     /// The values of several columns that a subquery sets.
     pub(crate) fn assigned_subquery(&self, query: &Query, width: usize, env: &Environment<'_>) -> Result<Vec<TypedExpr>> {
-        let (relation, references) = self.subquery(query, env)?;
+        let relation = self.subquery(query, env)?;
         if relation.columns.len() != width {
             let error = BindError::new(SqlState::SYNTAX_ERROR, "number of columns does not match number of values");
             return Err(self.at_bracket(query, error));
         }
-        self.row_values(relation, &references)
+        self.row_values(relation)
     }
 
     /// The columns of a subquery's one row.
-    fn row_values(&self, relation: Relation, references: &[Expr]) -> Result<Vec<TypedExpr>> {
-        let relation = self.settled(relation)?;
+    fn row_values(&self, relation: Relation) -> Result<Vec<TypedExpr>> {
         let mut values = Vec::with_capacity(relation.columns.len());
         for column in relation.columns {
             let single = self.project(relation.plan.clone(), vec![column])?;
             let value = Self::one_column(&single)?;
-            values.push(TypedExpr { expr: scalar(single.plan, references.to_vec()), ..value });
+            values.push(TypedExpr { expr: scalar(single.plan), ..value });
         }
         Ok(values)
     }
 
     /// `EXISTS (SELECT …)`.
     pub(crate) fn exists(&self, query: &Query, negated: bool, env: &Environment<'_>) -> Result<TypedExpr> {
-        let (relation, references) = self.subquery(query, env)?;
+        let relation = self.subquery(query, env)?;
         if env.truth.get() != Truth::Value {
-            return Ok(exists(relation.plan, references, negated));
+            return Ok(exists(relation.plan, negated));
         }
-        let some = self.some(relation.plan, references)?;
+        let some = self.some(relation.plan)?;
         let expr = if negated { Expr::Not(Box::new(some)) } else { some };
         Ok(TypedExpr::new(expr, Scalar::Bool))
     }
 
     /// Whether a plan has a row, as a value: by counting.
-    fn some(&self, plan: LogicalPlan, references: Vec<Expr>) -> Result<Expr> {
-        let plan = if references.is_empty() { LogicalPlanBuilder::from(plan).limit(0, Some(1))?.build()? } else { plan };
-        Ok(self.count(plan, references)?.gt(lit(0i64)))
+    fn some(&self, plan: LogicalPlan) -> Result<Expr> {
+        let plan = if !is_correlated(&plan) { LogicalPlanBuilder::from(plan).limit(0, Some(1))?.build()? } else { plan };
+        Ok(self.count(plan)?.gt(lit(0i64)))
     }
 
     /// `(SELECT count(*) FROM …)`.
-    fn count(&self, plan: LogicalPlan, references: Vec<Expr>) -> Result<Expr> {
+    fn count(&self, plan: LogicalPlan) -> Result<Expr> {
         let count = resolve::aggregate(&self.cx(), AggregateCall { star: true, ..AggregateCall::plain("count", Vec::new()) })?;
-        Ok(self.aggregated(plan, count, references)?.expr)
+        Ok(self.aggregated(plan, count)?.expr)
     }
 
     /// `x IN (SELECT …)`, also of a row.
     pub(crate) fn in_subquery(&self, left: Vec<TypedExpr>, query: &Query, negated: bool, env: &Environment<'_>) -> Result<TypedExpr> {
-        let (relation, references) = self.subquery(query, env)?;
-        let relation = self.settled(relation)?;
-        if relation.columns.len() != left.len() {
-            let few = relation.columns.len() < left.len();
-            let message = if few { "subquery has too few columns" } else { "subquery has too many columns" };
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, message));
-        }
+        let relation = self.subquery_of_width(query, left.len(), env)?;
         let is_join = match env.truth.get() {
             Truth::Value => false,
             Truth::Positive => !negated,
             // Only this form knows NULLs without looking at each pair of rows, and only without correlation.
-            Truth::Conjunct => !negated || references.is_empty(),
+            Truth::Conjunct => !negated || !is_correlated(&relation.plan),
         };
-        if let ([value], true) = (left.as_slice(), is_join) {
+        if let ([value], true) = (left.as_slice(), is_join)
+            && !value.expr.is_volatile()
+        {
             let (value, relation) = self.comparable(value.clone(), relation, "=")?;
-            let expr = Expr::InSubquery(InSubquery::new(Box::new(value.expr), sub(relation.plan, references), negated));
+            let expr = Expr::InSubquery(InSubquery::new(Box::new(value.expr), as_subquery(relation.plan), negated));
             return Ok(TypedExpr::new(expr, Scalar::Bool));
         }
-        self.any(&left, "=", relation, references, negated, env)
-    }
-
-    /// `left op ANY (…)`, or its opposite: TRUE when the operator says so for a row, NULL when it might for one, FALSE otherwise.
-    fn any(
-        &self,
-        left: &[TypedExpr],
-        op: &str,
-        relation: Relation,
-        references: Vec<Expr>,
-        negated: bool,
-        env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
-        let mut inner_references = references.clone();
-        let inner = left.iter().map(|value| self.as_outer(value, env, &mut inner_references)).collect::<Result<Vec<_>>>()?;
-        let matches = match (inner.as_slice(), relation.columns.as_slice()) {
-            ([inner], [column]) => {
-                let one = self.operator(op, inner.clone(), column.value.clone())?;
-                resolve::to_boolean(&self.cx(), one, op)?.expr
-            }
-            (inner, columns) => {
-                let columns: Vec<TypedExpr> = columns.iter().map(|column| column.value.clone()).collect();
-                self.compare_rows(inner, op, &columns)?.expr
-            }
-        };
-        if env.truth.get() != Truth::Value {
-            // Where NULL counts as FALSE, existence says it all.
-            let condition = if negated { Expr::IsNotFalse(Box::new(matches)) } else { matches };
-            return Ok(exists(filter(relation.plan, condition)?, inner_references, negated));
-        }
-        let found = match self.found_by_bounds(left, op, &relation, &references)? {
-            Some(found) => found,
-            None => self.some(filter(relation.plan.clone(), matches.clone())?, inner_references.clone())?,
-        };
-        let open = self.open(left, &relation, references, filter(relation.plan.clone(), matches.is_null())?, inner_references)?;
-        let null = Expr::Literal(datafusion::common::ScalarValue::Boolean(None), None);
-        let case = Case {
-            expr: None,
-            when_then_expr: vec![(Box::new(found), Box::new(lit(!negated))), (Box::new(open), Box::new(null))],
-            else_expr: Some(Box::new(lit(negated))),
-        };
-        Ok(TypedExpr::new(Expr::Case(case), Scalar::Bool))
-    }
-
-    /// Whether the operator gives NULL for a row. A comparison of one value does so for NULLs alone, and then no pair of rows need be looked at.
-    fn open(
-        &self,
-        left: &[TypedExpr],
-        relation: &Relation,
-        references: Vec<Expr>,
-        unknown: LogicalPlan,
-        unknown_references: Vec<Expr>,
-    ) -> Result<Expr> {
-        let ([value], [column], true) = (left, relation.columns.as_slice(), references.is_empty()) else {
-            return self.some(unknown, unknown_references);
-        };
-        if value.ty.is_array || column.value.ty.is_array {
-            return self.some(unknown, unknown_references);
-        }
-        let nulls = self.some(filter(relation.plan.clone(), column.value.expr.clone().is_null())?, Vec::new())?;
-        let any = self.some(relation.plan.clone(), Vec::new())?;
-        Ok(nulls.or(resolve::settle_unknown(&self.cx(), value.clone())?.expr.is_null().and(any)))
-    }
-
-    /// `x < ANY (…)` is `x < max(…)`; the like for the other orders. Only where the bound is the same for all rows.
-    fn found_by_bounds(&self, left: &[TypedExpr], op: &str, relation: &Relation, references: &[Expr]) -> Result<Option<Expr>> {
-        let bound = match op {
-            "<" | "<=" => "max",
-            ">" | ">=" => "min",
-            _ => return Ok(None),
-        };
-        let ([value], [column], true) = (left, relation.columns.as_slice(), references.is_empty()) else { return Ok(None) };
-        let Ok(bound) = resolve::aggregate(&self.cx(), AggregateCall::plain(bound, vec![column.value.clone()])) else { return Ok(None) };
-        let bound = self.aggregated(relation.plan.clone(), bound, Vec::new())?;
-        Ok(Some(Expr::IsTrue(Box::new(resolve::binary_operator(&self.cx(), op, value.clone(), bound)?.expr))))
-    }
-
-    /// One aggregate over a plan as a value.
-    fn aggregated(&self, plan: LogicalPlan, aggregate: TypedExpr, references: Vec<Expr>) -> Result<TypedExpr> {
-        let list = std::cell::RefCell::default();
-        let expr = super::call::take_aggregates(aggregate.expr.clone(), &list)?;
-        let node = datafusion::logical_expr::Aggregate::try_new(Arc::new(plan), Vec::new(), list.into_inner())?;
-        let output = Output { name: String::new(), value: TypedExpr { expr, ..aggregate }, origin: None };
-        let relation = self.project(LogicalPlan::Aggregate(node), vec![output])?;
-        let value = Self::one_column(&relation)?;
-        Ok(TypedExpr { expr: scalar(relation.plan, references), ..value })
-    }
-
-    /// An expression of the outer query as its subquery says it: its columns become outer references.
-    fn as_outer(&self, value: &TypedExpr, env: &Environment<'_>, references: &mut Vec<Expr>) -> Result<TypedExpr> {
-        let expr = value.expr.clone().transform_down(|e| {
-            let Some(found) = env.scope.columns().find(|c| c.value.expr == e) else { return Ok(Transformed::no(e)) };
-            let reference = outer_reference(found);
-            if !references.contains(&reference) {
-                references.push(reference.clone());
-            }
-            Ok(Transformed::yes(reference))
-        })?;
-        Ok(TypedExpr { expr: expr.data, ..value.clone() })
+        self.any(left, Sought { op: "=", truth: true }, relation, negated, env)
     }
 
     /// `x op ANY (SELECT …)` and `x op ALL (SELECT …)`.
     pub(crate) fn quantified(&self, left: Vec<TypedExpr>, op: &str, query: &Query, all: bool, env: &Environment<'_>) -> Result<TypedExpr> {
-        match (op, all) {
-            ("=", false) => return self.in_subquery(left, query, false, env),
-            ("<>", true) => return self.in_subquery(left, query, true, env),
-            _ => {}
+        if matches!((op, all), ("=", false) | ("<>", true)) {
+            return self.in_subquery(left, query, all, env);
         }
-        let (relation, references) = self.subquery(query, env)?;
-        let relation = self.settled(relation)?;
-        if relation.columns.len() != left.len() {
-            let few = relation.columns.len() < left.len();
-            let message = if few { "subquery has too few columns" } else { "subquery has too many columns" };
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, message));
-        }
-        // For all rows: for none does the opposite hold, or might it.
-        let opposite = match op {
-            "=" => "<>",
-            "<>" => "=",
-            "<" => ">=",
-            "<=" => ">",
-            ">" => "<=",
-            ">=" => "<",
-            "~~" => "!~~",
-            "!~~" => "~~",
-            "~~*" => "!~~*",
-            "!~~*" => "~~*",
-            "~" => "!~",
-            "!~" => "~",
-            "~*" => "!~*",
-            "!~*" => "~*",
-            _ if all => return Err(BindError::unsupported(format!("the operator {op} before ALL of a subquery"))),
-            _ => op,
+        let relation = self.subquery_of_width(query, left.len(), env)?;
+        // For all rows: for none is it false, or might it be.
+        self.any(left, Sought { op, truth: !all }, relation, all, env)
+    }
+
+    /// `x op ANY (array)` and ALL with an operator that no function of arrays knows: over the elements as the rows of a query.
+    pub(super) fn over_elements(&self, left: TypedExpr, op: &str, array: TypedExpr, all: bool, env: &Environment<'_>) -> Result<TypedExpr> {
+        let cx = self.cx();
+        let refused = |what| Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, format!("op ANY/ALL (array) requires {what}")));
+        let array = match resolve::operator_signature(&cx, op, &[left.ty, array.ty]).filter(|_| array.is_unknown()) {
+            Some(signature) => self.cast_to(array, common::types::SqlType::array_of(signature.args[1].unwrap_or(left.ty)))?,
+            None => array,
         };
-        self.any(&left, if all { opposite } else { op }, relation, references, all, env)
+        if !array.ty.is_array {
+            return refused("array on right side");
+        }
+        if self.operator(op, left.clone(), resolve::literal(&Datum::Null, array.ty.element()))?.ty != Scalar::Bool.into() {
+            return refused("operator to yield boolean");
+        }
+        let elements = self.elements_of(self.as_outer(array.clone(), env)?)?;
+        let found = self.any(vec![left], Sought { op, truth: !all }, elements, all, &env.inside(env.clause, true, true))?;
+        Ok(TypedExpr::new(when(array.expr.is_not_null(), found.expr).end()?, Scalar::Bool))
+    }
+
+    /// TRUE when a row is the sought one, NULL when one might be, FALSE otherwise; or the opposite.
+    fn any(&self, left: Vec<TypedExpr>, sought: Sought<'_>, relation: Relation, negated: bool, env: &Environment<'_>) -> Result<TypedExpr> {
+        if left.iter().any(|value| has_set(&value.expr)) {
+            return Err(BindError::new(SqlState::DATATYPE_MISMATCH, "row comparison operator must not return a set"));
+        }
+        if let Some(found) = self.in_array(&left, sought, &relation, env) {
+            return Ok(TypedExpr::new(if negated == sought.truth { !found } else { found }, Scalar::Bool));
+        }
+        let inner = left.iter().map(|value| self.as_outer(value.clone(), env)).collect::<Result<Vec<_>>>()?;
+        let columns: Vec<TypedExpr> = relation.columns.iter().map(|column| column.value.clone()).collect();
+        let holds = self.compare_rows(&inner, sought.op, &columns)?.expr;
+        let matches = if sought.truth { holds } else { !holds };
+        if env.truth.get() != Truth::Value {
+            // Where NULL counts as FALSE, existence says it all.
+            return Ok(exists(filter(relation.plan, if negated { matches.is_not_false() } else { matches })?, negated));
+        }
+        let found = match self.found_by_bounds(&left, sought, &relation)? {
+            Some(found) => found,
+            None => self.some(filter(relation.plan.clone(), matches.clone())?)?,
+        };
+        let open = self.open(&left, relation, matches)?;
+        let answer = when(found, lit(!negated)).when(open, lit(ScalarValue::Boolean(None))).otherwise(lit(negated))?;
+        Ok(TypedExpr::new(answer, Scalar::Bool))
+    }
+
+    /// `x op ANY (ARRAY(…))` or ALL, for an `x` that has to stay where it is written: a volatile one, or what may be a key of the groups.
+    fn in_array(&self, left: &[TypedExpr], sought: Sought<'_>, relation: &Relation, env: &Environment<'_>) -> Option<Expr> {
+        let [value] = left else { return None };
+        let is_of_groups = env.aggregates_allowed && env.collected.is_some_and(|collected| collected.has_groups);
+        let stays = value.expr.is_volatile() || is_of_groups && !matches!(value.expr, Expr::Column(_));
+        if !stays || value.ty.is_array {
+            return None;
+        }
+        let array = self.array_of_rows(relation.clone()).ok()?;
+        Some(resolve::any_all(&self.cx(), value.clone(), sought.op, array, !sought.truth).ok()?.expr)
+    }
+
+    /// Whether the operator gives NULL for a row. A comparison of one value does so for NULLs alone, and then no pair of rows need be looked at.
+    fn open(&self, left: &[TypedExpr], relation: Relation, matches: Expr) -> Result<Expr> {
+        let ([value], [column], false) = (left, relation.columns.as_slice(), is_correlated(&relation.plan)) else {
+            return self.some(filter(relation.plan, matches.is_null())?);
+        };
+        let nulls = self.some(filter(relation.plan.clone(), column.value.expr.clone().is_null())?)?;
+        let value = resolve::settle_unknown(&self.cx(), resolve::refreshed(&self.cx(), value.clone()))?;
+        Ok(nulls.or(value.expr.is_null().and(self.some(relation.plan)?)))
+    }
+
+    /// `x < ANY (…)` is `x < max(…)`; the like for the other orders. Only where the bound is the same for all rows.
+    fn found_by_bounds(&self, left: &[TypedExpr], sought: Sought<'_>, relation: &Relation) -> Result<Option<Expr>> {
+        let bound = match (sought.op, sought.truth) {
+            ("<" | "<=", true) | (">" | ">=", false) => "max",
+            (">" | ">=", true) | ("<" | "<=", false) => "min",
+            _ => return Ok(None),
+        };
+        let ([value], [column], true) = (left, relation.columns.as_slice(), !is_correlated(&relation.plan)) else { return Ok(None) };
+        if value.collation != column.value.collation {
+            return Ok(None);
+        }
+        let Ok(bound) = resolve::aggregate(&self.cx(), AggregateCall::plain(bound, vec![column.value.clone()])) else { return Ok(None) };
+        let bound = self.aggregated(relation.plan.clone(), bound)?;
+        let holds = self.operator(sought.op, value.clone(), bound)?.expr;
+        Ok(Some(if sought.truth { holds.is_true() } else { holds.is_false() }))
+    }
+
+    /// One aggregate over a plan as a value.
+    fn aggregated(&self, plan: LogicalPlan, aggregate: TypedExpr) -> Result<TypedExpr> {
+        let list = std::cell::RefCell::default();
+        let expr = super::aggregates::take_aggregates(aggregate.expr.clone(), &list)?;
+        let node = datafusion::logical_expr::Aggregate::try_new(Arc::new(plan), Vec::new(), list.into_inner())?;
+        let output = Output { name: String::new(), value: TypedExpr { expr, ..aggregate }, origin: None };
+        let relation = self.project(LogicalPlan::Aggregate(node), vec![output])?;
+        let value = Self::one_column(&relation)?;
+        Ok(TypedExpr { expr: scalar(relation.plan), ..value })
     }
 
     /// Both sides in the types in which the operator compares them.
@@ -294,8 +247,11 @@ impl Binder<'_> {
 
     /// `ARRAY(SELECT …)`.
     pub(crate) fn array_subquery(&self, query: &Query, env: &Environment<'_>) -> Result<TypedExpr> {
-        let (relation, references) = self.subquery(query, env)?;
-        let relation = self.settled(relation)?;
+        self.array_of_rows(self.subquery(query, env)?)
+    }
+
+    /// The values of a query's one column.
+    pub(super) fn array_of_rows(&self, relation: Relation) -> Result<TypedExpr> {
         let value = Self::one_column(&relation)?;
         let cx = self.cx();
         let (plan, order_by) = match self.numbered_by_sort(&relation.plan)? {
@@ -303,51 +259,9 @@ impl Binder<'_> {
             None => (relation.plan, Vec::new()),
         };
         let list = resolve::aggregate(&cx, AggregateCall { order_by, ..AggregateCall::plain("array_agg", vec![value]) })?;
-        let ty = list.ty;
-        let found = self.aggregated(plan, list, references)?;
-        let empty = resolve::literal(&Datum::Array(common::array::Array::default()), ty);
-        Ok(resolve::call(&cx, "coalesce", vec![found, empty], false)?)
+        let empty = resolve::literal(&Datum::Array(common::array::Array::default()), list.ty);
+        self.aggregated(plan, resolve::call(&cx, "coalesce", vec![list, empty], false)?)
     }
-}
-
-/// A subquery whose outer columns have other places.
-pub(crate) fn with_outer_columns(expr: Expr, moved: &[(Column, Column)]) -> datafusion::error::Result<Expr> {
-    let after = |e: Expr| {
-        let found = match &e {
-            Expr::OuterReferenceColumn(field, column) => {
-                moved.iter().find(|(before, _)| before == column).map(|(_, to)| (Arc::clone(field), to.clone()))
-            }
-            _ => None,
-        };
-        Ok(match found {
-            Some((field, to)) => Transformed::yes(Expr::OuterReferenceColumn(field, to)),
-            None => Transformed::no(e),
-        })
-    };
-    let of_subquery = |subquery: Subquery| -> datafusion::error::Result<Subquery> {
-        let plan = Arc::unwrap_or_clone(subquery.subquery).transform_up_with_subqueries(|node| {
-            let names = NamePreserver::new(&node);
-            node.map_expressions(|e| {
-                let name = names.save(&e);
-                Ok(e.transform_up(after)?.update_data(|e| name.restore(e)))
-            })
-        })?;
-        let outer_ref_columns =
-            subquery.outer_ref_columns.into_iter().map(|e| Ok(after(e)?.data)).collect::<datafusion::error::Result<_>>()?;
-        Ok(Subquery { subquery: Arc::new(plan.data), outer_ref_columns, spans: subquery.spans })
-    };
-    Ok(match expr {
-        Expr::ScalarSubquery(subquery) => Expr::ScalarSubquery(of_subquery(subquery)?),
-        Expr::Exists(mut exists) => {
-            exists.subquery = of_subquery(exists.subquery)?;
-            Expr::Exists(exists)
-        }
-        Expr::InSubquery(mut within) => {
-            within.subquery = of_subquery(within.subquery)?;
-            Expr::InSubquery(within)
-        }
-        other => other,
-    })
 }
 
 /// The sort that ends a plan, below a limit and a projection, and a value over the rows there.
@@ -368,21 +282,10 @@ pub(crate) fn at_sort(plan: &LogicalPlan, value: &Expr) -> Option<(LogicalPlan, 
     }
 }
 
-fn sub(plan: LogicalPlan, outer_ref_columns: Vec<Expr>) -> Subquery {
-    Subquery { subquery: Arc::new(plan), outer_ref_columns, spans: Spans::default() }
+fn exists(plan: LogicalPlan, negated: bool) -> TypedExpr {
+    TypedExpr::new(Expr::Exists(Exists::new(as_subquery(plan), negated)), Scalar::Bool)
 }
 
-fn exists(plan: LogicalPlan, references: Vec<Expr>, negated: bool) -> TypedExpr {
-    TypedExpr::new(Expr::Exists(Exists::new(sub(plan, references), negated)), Scalar::Bool)
-}
-
-fn scalar(plan: LogicalPlan, references: Vec<Expr>) -> Expr {
-    Expr::ScalarSubquery(sub(plan, references))
-}
-
-/// A column of an enclosing query as a subquery refers to it.
-pub(crate) fn outer_reference(column: &super::scope::ScopeColumn) -> Expr {
-    use datafusion::arrow::datatypes::Field;
-    let Expr::Column(place) = &column.value.expr else { return column.value.expr.clone() };
-    Expr::OuterReferenceColumn(Arc::new(Field::new(place.name.clone(), column.arrow.clone(), true)), place.clone())
+fn scalar(plan: LogicalPlan) -> Expr {
+    Expr::ScalarSubquery(as_subquery(plan))
 }

@@ -337,7 +337,7 @@ impl Binder<'_> {
     fn view_condition(&self, select: &Select, scope: &Scope) -> Result<Option<Expr>> {
         let Some(tree) = &select.selection else { return Ok(None) };
         let condition = self.condition(tree, &Environment::new(scope, None, None, "WHERE").filtering(), "WHERE")?;
-        if super::has_subquery(&condition) {
+        if functions::effects::has_subquery(&condition) {
             return Err(BindError::unsupported("changing rows through a view with a subquery in its condition"));
         }
         Ok(Some(condition))

@@ -39,14 +39,13 @@ impl Binder<'_> {
             WindowType::NamedWindow(window) => self.named_window(window, env.named_windows)?.clone(),
         };
         let cx = self.cx();
-        let definition = env.inside("window definitions", true, false);
+        let definition = Environment { sets_allowed: true, ..env.inside("window definitions", true, false) };
         let mut partition_by = Vec::with_capacity(spec.partition_by.len());
         for tree in &spec.partition_by {
             let value = resolve::settle_unknown(&cx, self.expression(tree, &definition)?)?;
             partition_by.push(resolve::group_key_expr(&cx, value)?.expr);
         }
         let order_by = self.sort_keys(&spec.order_by, &definition)?;
-        env.absorb(&definition);
         let is_of_groups = |frame: &sqlparser::ast::WindowFrame| frame.units == sqlparser::ast::WindowFrameUnits::Groups;
         if order_by.is_empty() && spec.window_frame.as_ref().is_some_and(is_of_groups) {
             return Err(BindError::new(SqlState::WINDOWING_ERROR, "GROUPS mode requires an ORDER BY clause"));
@@ -56,7 +55,6 @@ impl Binder<'_> {
             self.over_nothing(&mut call)?;
         }
         let (frame, sought) = self.frame(&spec, &order_by, &inside)?;
-        env.absorb(&inside);
         let bound = resolve::window(&cx, WindowCall { function: call, partition_by, order_by, frame, sought, exclusion })?;
         let expr = take_windows(bound.expr.clone(), &collected.windows)?;
         Ok(TypedExpr { expr, ..bound })

@@ -5,6 +5,7 @@ pub mod calls;
 pub mod casts;
 pub mod expressions;
 pub mod forms;
+pub mod queries;
 pub mod templates;
 
 use super::random::Random;
@@ -37,6 +38,7 @@ pub fn statements(source: &Source<'_>) -> Vec<Statement> {
         templates::statements(source),
         expressions::statements(source),
         forms::statements(source),
+        queries::statements(source),
     ];
     kinds.into_iter().flatten().collect()
 }

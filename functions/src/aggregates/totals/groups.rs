@@ -52,28 +52,42 @@ pub(super) struct TotalAccumulator<N> {
     plan: TotalPlan,
     sum: N,
     count: i64,
+    /// They are kept out of the sum, which goes on when they have left a window's frame.
+    nans: usize,
 }
 
 impl<N: Number> TotalAccumulator<N> {
     pub(super) fn new(plan: TotalPlan) -> Self {
-        Self { plan, sum: N::default(), count: 0 }
+        Self { plan, sum: N::default(), count: 0, nans: 0 }
+    }
+
+    fn total(&self) -> N {
+        N::NAN.filter(|_| self.nans > 0).unwrap_or(self.sum)
     }
 }
 
 impl<N: Number> Accumulator for TotalAccumulator<N> {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DataFusionResult<()> {
-        let Self { plan, sum, count } = self;
+        let Self { plan, sum, count, nans } = self;
         N::each(inputs(values)?, |_, value| {
-            *sum = sum.plus(value).ok_or_else(|| overflow(plan))?;
+            if Some(value) == N::NAN {
+                *nans += 1;
+            } else {
+                *sum = sum.plus(value).ok_or_else(|| overflow(plan))?;
+            }
             *count += 1;
             Ok(())
         })
     }
 
     fn retract_batch(&mut self, values: &[ArrayRef]) -> DataFusionResult<()> {
-        let Self { plan, sum, count } = self;
+        let Self { plan, sum, count, nans } = self;
         N::each(inputs(values)?, |_, value| {
-            *sum = sum.minus(value).ok_or_else(|| overflow(plan))?;
+            if Some(value) == N::NAN {
+                *nans -= 1;
+            } else {
+                *sum = sum.minus(value).ok_or_else(|| overflow(plan))?;
+            }
             *count -= 1;
             Ok(())
         })
@@ -84,7 +98,7 @@ impl<N: Number> Accumulator for TotalAccumulator<N> {
     }
 
     fn evaluate(&mut self) -> DataFusionResult<ScalarValue> {
-        super::super::udf::scalar(&finish(&self.plan, self.sum, self.count)?, self.plan.result)
+        super::super::udf::scalar(&finish(&self.plan, self.total(), self.count)?, self.plan.result)
     }
 
     fn size(&self) -> usize {
@@ -92,13 +106,13 @@ impl<N: Number> Accumulator for TotalAccumulator<N> {
     }
 
     fn state(&mut self) -> DataFusionResult<Vec<ScalarValue>> {
-        let column = N::column(vec![self.sum], NullBuffer::new_valid(1), &self.plan.sum)?;
+        let column = N::column(vec![self.total()], NullBuffer::new_valid(1), &self.plan.sum)?;
         Ok(vec![ScalarValue::try_from_array(&column, 0)?, ScalarValue::Int64(Some(self.count))])
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> DataFusionResult<()> {
         let (sums, counts) = state_columns(states)?;
-        let Self { plan, sum, count } = self;
+        let Self { plan, sum, count, .. } = self;
         N::each(sums, |row, value| {
             *sum = sum.plus(value).ok_or_else(|| overflow(plan))?;
             *count += if counts.is_valid(row) { counts.value(row) } else { 0 };

@@ -9,10 +9,12 @@ use datafusion::arrow::datatypes::{
     DataType, Decimal128Type, Decimal256Type, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type, i256,
 };
 use datafusion::arrow::error::ArrowError;
-use num_bigint::BigInt;
 
 /// A number that sums are kept in.
-pub(super) trait Number: Copy + Default + Send + Sync + std::fmt::Debug + 'static {
+pub(super) trait Number: Copy + PartialEq + Default + Send + Sync + std::fmt::Debug + 'static {
+    /// What stands for NaN, where the type has none of its own.
+    const NAN: Option<Self> = None;
+
     /// `None` on overflow.
     fn plus(self, other: Self) -> Option<Self>;
     fn minus(self, other: Self) -> Option<Self>;
@@ -39,8 +41,10 @@ fn each_of<T: ArrowPrimitiveType, N, E>(
 }
 
 impl Number for i128 {
+    const NAN: Option<Self> = Some(Self::MAX);
+
     fn plus(self, other: Self) -> Option<Self> {
-        self.checked_add(other)
+        if self == Self::MAX || other == Self::MAX { Self::NAN } else { self.checked_add(other) }
     }
 
     fn minus(self, other: Self) -> Option<Self> {
@@ -71,8 +75,10 @@ impl Number for i128 {
 }
 
 impl Number for i256 {
+    const NAN: Option<Self> = Some(Self::MAX);
+
     fn plus(self, other: Self) -> Option<Self> {
-        self.checked_add(other)
+        if self == Self::MAX || other == Self::MAX { Self::NAN } else { self.checked_add(other) }
     }
 
     fn minus(self, other: Self) -> Option<Self> {
@@ -81,7 +87,7 @@ impl Number for i256 {
 
     fn each<E>(array: &ArrayRef, take: impl FnMut(usize, Self) -> Result<(), E>) -> Result<(), E> {
         match array.data_type() {
-            DataType::Decimal128(..) => each_of::<Decimal128Type, _, _>(array, Self::from_i128, take),
+            DataType::Decimal128(..) => each_of::<Decimal128Type, _, _>(array, crate::decimals::wide, take),
             DataType::Decimal256(..) => each_of::<Decimal256Type, _, _>(array, |v| v, take),
             _ => Ok(()),
         }
@@ -92,8 +98,7 @@ impl Number for i256 {
     }
 
     fn exact(self, scale: i8) -> Option<Numeric> {
-        let unscaled = BigInt::from_signed_bytes_le(&self.to_le_bytes());
-        Some(Numeric::finite(bigdecimal::BigDecimal::new(unscaled, i64::from(scale))))
+        Some(Numeric::from_wide_unscaled(self, scale))
     }
 
     fn float(self) -> f64 {

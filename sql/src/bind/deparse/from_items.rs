@@ -14,8 +14,9 @@ use crate::bind::from_clause::name_parts;
 use crate::bind::scope::{Scope, folded};
 use crate::bind::sets::FunctionItem;
 use crate::error::Result;
+use crate::from_syntax::ROWS_FROM;
 use crate::inheritance_syntax::is_only;
-use crate::rewrites::{ROWS_FROM, USING_ALIAS};
+use crate::rewrites::USING_ALIAS;
 
 impl Writer<'_, '_> {
     /// The items of FROM under names that no item around them has.
@@ -78,7 +79,7 @@ impl Writer<'_, '_> {
             let (kind, condition) = match constraint {
                 JoinConstraint::None => ("CROSS ", String::new()),
                 JoinConstraint::On(condition) => {
-                    let tables = Scope { tables: level.env.scope.tables[start..*at].to_vec(), merged: level.env.scope.merged.clone() };
+                    let tables = Scope { tables: level.env.scope.tables[start..*at].to_vec() };
                     let env = Environment::new(&tables, level.env.outer, level.env.ctes, "JOIN conditions");
                     let here = Level { env: &env, items: level.items[start..*at].to_vec(), outer: level.outer, taken: level.names() };
                     let condition = self.decided(self.expression(condition, &here, base)?, common::types::Scalar::Bool.into())?;

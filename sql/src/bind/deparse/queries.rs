@@ -246,8 +246,8 @@ impl Writer<'_, '_> {
         for item in list {
             match item {
                 SelectItem::Wildcard(_) => {
-                    outputs.extend(scope.merged.iter().map(|merged| column(level.merged(merged), merged)));
                     for (at, table) in scope.tables.iter().enumerate() {
+                        outputs.extend(table.joined.iter().map(|merged| column(level.merged(merged), merged)));
                         let own = table.columns.iter().enumerate().filter(|(_, column)| !column.merged);
                         outputs.extend(own.map(|(place, found)| column(level.at(at, place), found)));
                     }

@@ -344,7 +344,7 @@ impl Level<'_> {
     fn column(&self, table: Option<&str>, name: &str) -> Option<String> {
         let scope = self.env.scope;
         if table.is_none()
-            && let Some(merged) = scope.merged.iter().find(|column| column.name == name)
+            && let Some(merged) = scope.tables.iter().flat_map(|item| &item.joined).find(|column| column.name == name)
         {
             return Some(self.merged(merged));
         }

@@ -1,0 +1,55 @@
+//! What computing an expression or a plan may do besides giving values: fail, answer something else each time, run subqueries.
+
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::logical_expr::{Expr, LogicalPlan, Subquery};
+
+use crate::lifted::LiftedFunction;
+
+/// Functions that are not worth a guard: they fail by overflow or a bad pattern alone, and are in the conditions of most scans.
+const UNGUARDED: [&str; 11] =
+    ["+", "-", "*", "decimal_add", "decimal_subtract", "decimal_multiply", "decimal_widen", "~~", "!~~", "~~*", "!~~*"];
+
+/// Whether an expression may fail for some values, or does more than compute: then it is not computed for rows that a condition keeps from it.
+pub fn needs_guard(expr: &Expr) -> bool {
+    has_part(expr, |part| match part {
+        Expr::ScalarFunction(call) => {
+            let function = call.func.inner().downcast_ref::<LiftedFunction>();
+            function.is_some_and(|function| !function.is_key() && !UNGUARDED.iter().any(|name| function.is(name)))
+        }
+        _ => false,
+    })
+}
+
+/// The subquery that an expression is.
+pub fn subquery_of(expr: &Expr) -> Option<&Subquery> {
+    match expr {
+        Expr::ScalarSubquery(subquery) => Some(subquery),
+        Expr::Exists(exists) => Some(&exists.subquery),
+        Expr::InSubquery(within) => Some(&within.subquery),
+        Expr::SetComparison(comparison) => Some(&comparison.subquery),
+        _ => None,
+    }
+}
+
+/// Whether an expression has a subquery somewhere.
+pub fn has_subquery(expr: &Expr) -> bool {
+    has_part(expr, |part| subquery_of(part).is_some())
+}
+
+/// Whether a plan answers something else each time.
+pub fn is_volatile_plan(plan: &LogicalPlan) -> bool {
+    plan_has_part(plan, |part| part.is_volatile_node() && !crate::is_required_row(part))
+}
+
+/// Whether an expression is of a kind, or one within it; its subqueries are not looked into.
+pub fn has_part(expr: &Expr, mut is_it: impl FnMut(&Expr) -> bool) -> bool {
+    expr.exists(|part| Ok(is_it(part))).unwrap_or(true)
+}
+
+/// The same of all expressions of a plan and of its subqueries.
+pub fn plan_has_part(plan: &LogicalPlan, mut is_it: impl FnMut(&Expr) -> bool) -> bool {
+    let walked = plan.apply_with_subqueries(|node| {
+        node.apply_expressions(|expr| Ok(if has_part(expr, &mut is_it) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }))
+    });
+    !matches!(walked, Ok(TreeNodeRecursion::Continue))
+}

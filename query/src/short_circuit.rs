@@ -1,0 +1,90 @@
+//! `b <> 0 AND a / b > 1` divides by no zero.
+//!
+//! DataFusion computes both operands of AND and OR for a whole batch, and its simplifier makes these of a CASE of truth values. So, as the last step
+//! before a plan becomes operators, an operand that [`needs_guard`] is kept from the rows that those before it decide: by a filter of its own, or by a
+//! CASE.
+
+use std::sync::Arc;
+
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::error::Result;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::{split_binary_owned, split_conjunction_owned};
+use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator, lit, when};
+use functions::effects::needs_guard;
+
+use crate::filter_placement::filtered;
+
+/// So many conditions get filters of their own; more of them share one.
+const FILTERS_MAX: usize = 8;
+/// Truth values within the operands of others are guarded so deep: each level doubles the expression.
+const NESTING_MAX: usize = 4;
+
+/// The plan with its operands guarded.
+pub(crate) fn guard_operands(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let guarded = plan.transform_up_with_subqueries(|node| match node {
+        LogicalPlan::Filter(filter) if needs_guard(&filter.predicate) => {
+            let (risky, safe): (Vec<Expr>, Vec<Expr>) = split_conjunction_owned(filter.predicate).into_iter().partition(needs_guard);
+            let mut risky = risky.into_iter().map(condition).collect::<Result<Vec<_>>>()?;
+            if risky.len() > FILTERS_MAX {
+                risky = vec![in_turn(risky, false)];
+            }
+            let below = filtered(Arc::unwrap_or_clone(filter.input), safe)?;
+            risky.into_iter().try_fold(below, |plan, condition| filtered(plan, vec![condition])).map(Transformed::yes)
+        }
+        LogicalPlan::Join(mut join) => {
+            join.filter = join.filter.map(condition).transpose()?;
+            Ok(Transformed::yes(LogicalPlan::Join(join)))
+        }
+        // Its conditions choose partitions and keys.
+        LogicalPlan::TableScan(_) => Ok(Transformed::no(node)),
+        _ => {
+            let names = NamePreserver::new(&node);
+            let named = |expr: Expr| match expr.exists(|part| Ok(chain_of(part).is_some()))? {
+                true => Ok(Transformed::yes(names.save(&expr).restore(value(expr, NESTING_MAX)?))),
+                false => Ok(Transformed::no(expr)),
+            };
+            node.map_expressions(|expr| if matches!(expr, Expr::GroupingSet(_)) { expr.map_children(named) } else { named(expr) })
+        }
+    })?;
+    Ok(guarded.data)
+}
+
+/// AND or OR, if the expression is one with something to guard.
+fn chain_of(expr: &Expr) -> Option<Operator> {
+    match expr {
+        Expr::BinaryExpr(BinaryExpr { op: op @ (Operator::And | Operator::Or), .. }) if needs_guard(expr) => Some(*op),
+        _ => None,
+    }
+}
+
+/// An expression whose NULL counts as FALSE.
+fn condition(expr: Expr) -> Result<Expr> {
+    has_truth(expr, true, NESTING_MAX)
+}
+
+/// A condition that holds where an expression has that truth value.
+fn has_truth(expr: Expr, truth: bool, nesting_left: usize) -> Result<Expr> {
+    let Some(op) = chain_of(&expr) else { return value(if truth { expr } else { Expr::Not(Box::new(expr)) }, nesting_left) };
+    let operands = split_binary_owned(expr, op).into_iter().map(|operand| has_truth(operand, truth, nesting_left));
+    Ok(in_turn(operands.collect::<Result<_>>()?, (op == Operator::Or) == truth))
+}
+
+/// Whether `any` of the conditions holds, or else all of them; each is asked for the rows that are still open.
+fn in_turn(conditions: Vec<Expr>, any: bool) -> Expr {
+    let decides = |condition: Expr| (Box::new(if any { condition } else { condition.is_not_true() }), Box::new(lit(any)));
+    Expr::Case(Case::new(None, conditions.into_iter().map(decides).collect(), Some(Box::new(lit(!any)))))
+}
+
+/// Any expression. To tell NULL from the truth values, operands are asked twice: volatile ones stay as they are.
+fn value(expr: Expr, nesting_left: usize) -> Result<Expr> {
+    let Some(nesting_left) = nesting_left.checked_sub(1) else { return Ok(expr) };
+    let guarded = expr.transform_down(|part| {
+        if chain_of(&part).is_none() || part.is_volatile() {
+            return Ok(Transformed::no(part));
+        }
+        let is = |truth| has_truth(part.clone(), truth, nesting_left);
+        Ok(Transformed::new(when(is(false)?, lit(false)).when(is(true)?, lit(true)).end()?, true, TreeNodeRecursion::Jump))
+    })?;
+    Ok(guarded.data)
+}

@@ -1,0 +1,105 @@
+//! FROM items that the parser does not know, said in ones that it does.
+//!
+//! | written | parsed |
+//! | --- | --- |
+//! | `ROWS FROM (f(), g() AS (a int))` | a call of [`ROWS_FROM`] with `f()` and `(SELECT * FROM g() AS (a int))` |
+//! | `CAST(x AS t)`, `EXTRACT(…)` and the like | the only function of a ROWS FROM |
+//! | `a LEFT JOIN b CROSS JOIN c ON …` | `a LEFT JOIN (b CROSS JOIN c) ON …` |
+
+use sqlparser::keywords::Keyword as K;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::token_cursor::significant;
+
+/// The function that stands for ROWS FROM: its arguments are the functions.
+pub(crate) const ROWS_FROM: &str = "\u{1}rows from";
+
+/// What is known within one pair of brackets. Places count the tokens that are no blanks.
+#[derive(Default)]
+struct Level {
+    /// A statement has begun here, whose FROM is a clause.
+    is_statement: bool,
+    in_from: bool,
+    /// Where the next FROM item, or function of ROWS FROM, begins.
+    item: Option<usize>,
+    is_rows_from: bool,
+    is_natural: bool,
+    /// The joins that wait for ON or USING: where the right side begins, and whether it needs brackets.
+    open_joins: Vec<(usize, bool)>,
+    /// The place of a bracket whose end is also that of one that was put in.
+    closes_twice: Option<usize>,
+}
+
+/// Rewrites the tokens of one statement.
+pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
+    let places: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();
+    let mut edits = edits(&places.iter().map(|at| &tokens[*at].token).collect::<Vec<_>>());
+    // What was found later stands around what was found before.
+    edits.sort_by_key(|(at, ..)| std::cmp::Reverse(*at));
+    for (at, replaced, new) in edits {
+        let (start, span) = (places[at], tokens[places[at]].span);
+        tokens.splice(start..places[at + replaced], new.into_iter().map(|token| TokenWithSpan { token, span }));
+    }
+}
+
+/// Where how many tokens give way to which.
+fn edits(tokens: &[&Token]) -> Vec<(usize, usize, Vec<Token>)> {
+    let keyword = |at: usize| if let Some(Token::Word(word)) = tokens.get(at) { word.keyword } else { K::NoKeyword };
+    let opens = |at: usize| tokens.get(at) == Some(&&Token::LParen);
+    let rows_from = || Token::make_word(ROWS_FROM, Some('"'));
+    let (mut edits, mut around, mut level, mut functions_at) = (Vec::new(), Vec::new(), Level::default(), None);
+    for (at, token) in tokens.iter().enumerate() {
+        let begins_item = level.in_from && level.item == Some(at);
+        let before = |back: usize| keyword(at.wrapping_sub(back));
+        match (token, keyword(at)) {
+            (Token::LParen | Token::LBracket, _) => {
+                let inner = Level { in_from: begins_item, item: Some(at + 1), is_rows_from: functions_at == Some(at), ..Level::default() };
+                around.push((at, std::mem::replace(&mut level, inner)));
+            }
+            (Token::RParen | Token::RBracket, _) => {
+                let opened;
+                (opened, level) = around.pop().unwrap_or_default();
+                if level.closes_twice == Some(opened) {
+                    edits.push((at, 0, vec![Token::RParen]));
+                }
+            }
+            (Token::Comma, _) | (_, K::LATERAL) => level.item = Some(at + 1),
+            (_, K::SELECT) => level = Level { is_statement: true, ..Level::default() },
+            (_, K::UPDATE | K::DELETE) => level.is_statement = true,
+            (_, K::WHERE | K::GROUP | K::HAVING | K::ORDER | K::RETURNING | K::VALUES | K::SET) => level.in_from = false,
+            (_, K::FROM) if level.is_statement && before(1) != K::DISTINCT && functions_at != Some(at + 1) => {
+                (level.in_from, level.item) = (true, Some(at + 1));
+            }
+            (_, K::ROWS) if (begins_item || before(1) == K::USING) && keyword(at + 1) == K::FROM && opens(at + 2) => {
+                edits.push((at, 2, vec![rows_from()]));
+                functions_at = Some(at + 2);
+            }
+            (_, K::AS) if level.is_rows_from && opens(at + 1) => {
+                let query = vec![Token::LParen, Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")];
+                edits.extend(level.item.map(|item| (item, 0, query)));
+                level.closes_twice = Some(at + 1);
+            }
+            (_, K::CAST | K::EXTRACT | K::OVERLAY | K::POSITION | K::SUBSTRING | K::TRIM) if begins_item && opens(at + 1) => {
+                edits.push((at, 0, vec![rows_from(), Token::LParen]));
+                level.closes_twice = Some(at + 1);
+            }
+            (_, K::CROSS | K::NATURAL) if level.in_from => {
+                level.is_natural = true;
+                level.open_joins.iter_mut().for_each(|(_, needs_brackets)| *needs_brackets = true);
+            }
+            (_, K::JOIN) if level.in_from => {
+                level.item = Some(at + 1);
+                if !std::mem::take(&mut level.is_natural) {
+                    level.open_joins.push((at + 1, false));
+                }
+            }
+            (_, K::ON | K::USING) => {
+                if let Some((right, true)) = level.open_joins.pop() {
+                    edits.extend([(right, 0, vec![Token::LParen]), (at, 0, vec![Token::RParen])]);
+                }
+            }
+            _ => {}
+        }
+    }
+    edits
+}

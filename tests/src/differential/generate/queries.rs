@@ -1,0 +1,197 @@
+//! Queries of any shape: joins, subqueries, groups, windows and set operations inside of each other, with references across all levels.
+//!
+//! Every relation has the whole-number columns `x`, `y` and `z`, so that any part fits any place. Nothing here can fail or depends on the order in
+//! which rows are read: a difference is a fault of binding or planning.
+
+use super::Source;
+use crate::differential::random::Random;
+use crate::differential::statement::Statement;
+
+const FEATURE: &str = "SELECT: nested queries";
+const STATEMENTS: usize = 6_000;
+/// How many subqueries, joins and the like one statement has at most.
+const PARTS_MAX: usize = 6;
+/// Of `tables.sql`.
+const TABLES: [&str; 6] = ["hashed", "hashed", "ranged", "ranged", "heap", "vacant"];
+const COMPARISONS: [&str; 7] = ["=", "=", "=", "<>", "<", ">=", ">"];
+
+/// The queries.
+pub fn statements(source: &Source<'_>) -> Vec<Statement> {
+    let mut writer = Writer { random: source.random(FEATURE), names: 0, parts_left: 0 };
+    let statement = |number| {
+        (writer.names, writer.parts_left) = (0, 1 + number % PARTS_MAX);
+        let query = writer.query(3, &[]);
+        match writer.random.percent(30) {
+            true => Statement::new(FEATURE, format!("SELECT * FROM ({query}) o ORDER BY y, x DESC, z"), Vec::new(), &mut writer.random),
+            false => Statement::new(FEATURE, query, Vec::new(), &mut writer.random).in_any_order(),
+        }
+    };
+    (0..STATEMENTS).map(statement).collect()
+}
+
+/// Writes one query after the other. `seen` are the values that a place may name, the nearest last.
+struct Writer {
+    random: Random,
+    names: usize,
+    parts_left: usize,
+}
+
+impl Writer {
+    /// Whether one more part comes here.
+    fn grows(&mut self, chance: u32) -> bool {
+        let grows = self.parts_left > 0 && self.random.percent(chance);
+        self.parts_left -= usize::from(grows);
+        grows
+    }
+
+    fn name(&mut self) -> String {
+        self.names += 1;
+        format!("t{}", self.names)
+    }
+
+    fn query(&mut self, width: usize, seen: &[String]) -> String {
+        let mut query = self.select(width, seen);
+        if self.grows(12) {
+            let operator = self.random.word(&["UNION", "UNION ALL", "UNION ALL", "INTERSECT", "INTERSECT ALL", "EXCEPT", "EXCEPT ALL"]);
+            query = format!("({query}) {operator} ({})", self.query(width, seen));
+        }
+        if self.random.percent(15) {
+            let order = ["1 DESC", "2", "3 NULLS FIRST"][..width].join(", ");
+            query = format!("{query} ORDER BY {order} {}", self.random.word(&["LIMIT 1", "LIMIT 3", "OFFSET 2", "LIMIT 2 OFFSET 1"]));
+        }
+        query
+    }
+
+    fn select(&mut self, width: usize, outer: &[String]) -> String {
+        if !outer.is_empty() && self.random.percent(8) {
+            return format!("SELECT {}", self.outputs(width, outer));
+        }
+        let (mut rest, own) = self.joined(outer);
+        let mut seen = [outer, &own].concat();
+        if self.random.percent(60) {
+            rest = format!("{rest} WHERE {}", self.condition(&seen));
+        }
+        let (first, second) = (self.random.pick(&own).clone(), self.random.pick(&own).clone());
+        let aggregate = self.aggregate(&own, &seen);
+        if self.random.percent(25) {
+            let keys = [format!("{first}, {second}"), format!("ROLLUP ({first}, {second})"), format!("GROUPING SETS ({first}, {second})")];
+            seen = outer.to_vec();
+            if self.random.percent(70) {
+                rest = format!("{rest} GROUP BY {}", keys[self.random.below(5).saturating_sub(2)]);
+                seen.extend([first, second]);
+            }
+            seen.push(aggregate);
+            if self.random.percent(30) {
+                rest = format!("{rest} HAVING {}", self.condition(&seen));
+            }
+        } else if self.random.percent(10) {
+            let function = self.random.pick(&["rank()".to_owned(), "count(*)".to_owned(), format!("sum({first})")]).clone();
+            let window = format!("{function} OVER (PARTITION BY {second} ORDER BY {})", self.random.pick(&own));
+            let outputs = [format!("{window} AS x"), format!("{first} AS y"), format!("{second} AS z")];
+            return format!("SELECT {} FROM {rest}", outputs[..width].join(", "));
+        }
+        format!("SELECT {}{} FROM {rest}", if self.random.percent(10) { "DISTINCT " } else { "" }, self.outputs(width, &seen))
+    }
+
+    fn outputs(&mut self, width: usize, seen: &[String]) -> String {
+        ["x", "y", "z"][..width].iter().map(|name| format!("{} AS {name}", self.value(seen))).collect::<Vec<_>>().join(", ")
+    }
+
+    /// An aggregate of the query whose columns are `own`.
+    fn aggregate(&mut self, own: &[String], seen: &[String]) -> String {
+        let call = format!("{}{})", self.random.word(&["count(", "count(DISTINCT ", "sum(", "min(", "max("]), self.random.pick(own));
+        if self.random.percent(15) { format!("{call} FILTER (WHERE {} > 1)", self.leaf(seen)) } else { call }
+    }
+
+    /// What stands behind FROM, and its columns.
+    fn joined(&mut self, outer: &[String]) -> (String, Vec<String>) {
+        let (mut text, mut own) = self.item("", outer);
+        while self.grows(35) {
+            let kind = self.random.word(&["JOIN", "JOIN", "LEFT JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"]);
+            let is_lateral = matches!(kind, "JOIN" | "LEFT JOIN") && self.random.percent(40);
+            let (right, columns) = if is_lateral { self.item("LATERAL ", &[outer, &own].concat()) } else { self.item("", outer) };
+            let equal = format!("{} = {}", self.random.pick(&own), self.random.pick(&columns));
+            own.extend(columns);
+            let seen = [outer, &own].concat();
+            let on = match self.random.below(6) {
+                0 => "true".to_owned(),
+                1 if kind != "FULL JOIN" => self.condition(&seen),
+                2 => format!("{equal} AND {}", self.condition(&seen)),
+                _ => equal,
+            };
+            text = format!("{text} {kind} {right} ON {on}");
+        }
+        (text, own)
+    }
+
+    fn item(&mut self, lateral: &str, seen: &[String]) -> (String, Vec<String>) {
+        let name = self.name();
+        let text = if !self.grows(25) && lateral.is_empty() {
+            format!("{} {name}", self.random.word(&TABLES))
+        } else {
+            match self.random.below(10) {
+                0 => format!(
+                    "{lateral}(VALUES ({}, 1, {}), (2, {}, 3)) {name} (x, y, z)",
+                    self.value(seen),
+                    self.leaf(seen),
+                    self.leaf(seen)
+                ),
+                1 => format!("unnest(ARRAY[{}, 2], ARRAY[{}]) WITH ORDINALITY {name} (x, y, z)", self.value(seen), self.leaf(seen)),
+                2 => format!("{lateral}(WITH w AS ({}) SELECT a.x, b.y, z FROM w a FULL JOIN w b USING (z)) {name}", self.query(3, seen)),
+                _ => format!("{lateral}({}) {name}", self.query(3, seen)),
+            }
+        };
+        (text, ["x", "y", "z"].iter().map(|column| format!("{name}.{column}")).collect())
+    }
+
+    fn leaf(&mut self, seen: &[String]) -> String {
+        if seen.is_empty() || self.random.percent(15) {
+            return self.random.word(&["0", "1", "2", "3", "NULL::int"]).to_owned();
+        }
+        self.random.pick(seen).clone()
+    }
+
+    fn value(&mut self, seen: &[String]) -> String {
+        if self.grows(12) {
+            let name = self.name();
+            let own = ["x", "y", "z"].map(|column| format!("{name}.{column}"));
+            let (inside, table) = ([seen, &own].concat(), self.random.word(&TABLES));
+            let from = format!("FROM {table} {name} WHERE {} = {}", self.random.pick(&own), self.leaf(seen));
+            return match self.random.below(5) {
+                0 => format!("(SELECT x FROM ({}) {name} ORDER BY 1 LIMIT 1)", self.query(1, seen)),
+                1 => format!("cardinality(ARRAY({}))", self.query(1, seen)),
+                2 => format!("(SELECT coalesce({}, 2) + 1 {from})", self.aggregate(&own, &inside)),
+                3 => format!("(SELECT {} {from} AND {})", self.aggregate(&own, &inside), self.condition(&inside)),
+                _ => format!("(SELECT {} {from})", self.aggregate(&own, &inside)),
+            };
+        }
+        match self.random.below(24) {
+            0 => format!("({} + {})", self.value(seen), self.leaf(seen)),
+            1 => format!("coalesce({}, {})", self.leaf(seen), self.value(seen)),
+            2 => format!("nullif({}, {})", self.value(seen), self.leaf(seen)),
+            3 => format!("CASE WHEN {} THEN {} ELSE {} END", self.condition(seen), self.value(seen), self.leaf(seen)),
+            4 | 5 => format!("({})::int", self.condition(seen)),
+            _ => self.leaf(seen),
+        }
+    }
+
+    fn condition(&mut self, seen: &[String]) -> String {
+        let (not, comparison) = (self.random.word(&["", "NOT "]), self.random.word(&COMPARISONS));
+        if self.grows(35) {
+            return match self.random.below(7) {
+                0 | 1 => format!("{not}EXISTS ({})", self.query(1, seen)),
+                2..=4 => format!("{} {not}IN ({})", self.value(seen), self.query(1, seen)),
+                5 => format!("({}, {}) {not}IN ({})", self.leaf(seen), self.leaf(seen), self.query(2, seen)),
+                _ => format!("{} {comparison} {} ({})", self.value(seen), self.random.word(&["ANY", "ALL"]), self.query(1, seen)),
+            };
+        }
+        match self.random.below(12) {
+            0 => format!("{not}({} AND {})", self.condition(seen), self.condition(seen)),
+            1 | 2 => format!("{not}({} OR {})", self.condition(seen), self.condition(seen)),
+            3 => format!("{} IS {not}NULL", self.value(seen)),
+            4 => format!("{} IS {not}DISTINCT FROM {}", self.leaf(seen), self.value(seen)),
+            5 => format!("{} {not}IN (1, {}, {})", self.leaf(seen), self.leaf(&[]), self.leaf(seen)),
+            _ => format!("{} {comparison} {}", self.leaf(seen), self.value(seen)),
+        }
+    }
+}
