@@ -55,6 +55,13 @@ pub struct Column {
     pub inheritance: Inheritance,
 }
 
+impl Column {
+    /// What an expression over the row knows of it: its name, type and collation.
+    pub fn named(&self) -> (String, SqlType, Option<Collation>) {
+        (self.name.clone(), self.ty, self.collation)
+    }
+}
+
 /// Where a column or a constraint of a table comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Inheritance {

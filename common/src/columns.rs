@@ -73,8 +73,9 @@ impl Column {
             (Self::Int2(b), Field::Int2(v)) => b.append_value(v),
             (Self::Int4(b), Field::Int4(v)) => b.append_value(v),
             (Self::Int8(b), Field::Int8(v)) => b.append_value(v),
-            (Self::Float4(b), Field::Float4(v)) => b.append_value(v),
-            (Self::Float8(b), Field::Float8(v)) => b.append_value(v),
+            // Columns have one NaN, which Arrow holds for greater than all numbers.
+            (Self::Float4(b), Field::Float4(v)) => b.append_value(if v.is_nan() { f32::NAN } else { v }),
+            (Self::Float8(b), Field::Float8(v)) => b.append_value(if v.is_nan() { f64::NAN } else { v }),
             (Self::Unscaled(b), Field::Unscaled(v)) => b.append_value(v),
             (Self::Binary(b), Field::Numeric(v) | Field::Bytea(v) | Field::Array(v)) => b.append_value(v),
             (Self::Text(b), Field::Text(v)) => b.append_value(v),

@@ -46,3 +46,19 @@ impl Hash for Interval {
         self.total_micros().hash(state);
     }
 }
+
+/// The type of a modifier as SQL says it: `interval(3)`, `interval day to second`. Its upper half has a bit for each field, its lower half the precision.
+pub(crate) fn type_name(typmod: i32) -> String {
+    const FIELDS: [(i32, &str); 6] = [(2, "year"), (1, "month"), (3, "day"), (10, "hour"), (11, "minute"), (12, "second")];
+    const ANY_PRECISION: i32 = 0xffff;
+    let fields: Vec<&str> = FIELDS.iter().filter(|(bit, _)| (typmod >> (16 + bit)) & 1 == 1).map(|(_, name)| *name).collect();
+    let name = match fields.as_slice() {
+        [only] => format!("interval {only}"),
+        [first, .., last] if fields.len() < FIELDS.len() => format!("interval {first} to {last}"),
+        _ => "interval".to_owned(),
+    };
+    match typmod & ANY_PRECISION {
+        ANY_PRECISION => name,
+        precision => format!("{name}({precision})"),
+    }
+}

@@ -608,6 +608,7 @@ impl SqlType {
             }
             (Scalar::Bit | Scalar::Varbit, n) if n >= 0 => format!("{base}({n})"),
             (Scalar::Bit, _) => "\"bit\"".to_owned(),
+            (Scalar::Interval, n) if n >= 0 => crate::interval::type_name(n),
             (Scalar::Timestamp | Scalar::Timestamptz | Scalar::Time | Scalar::Timetz, n) if n >= 0 => {
                 let (first, rest) = base.split_once(' ').unwrap_or((base, ""));
                 format!("{first}({n}) {rest}")

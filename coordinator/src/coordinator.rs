@@ -57,6 +57,8 @@ pub struct ConnectedSession {
     pub open_database: Arc<OpenDatabase>,
     pub application_name: Mutex<String>,
     pub client_address: String,
+    /// Where the client has reached this coordinator.
+    pub server_address: String,
     /// Cancelled when the running statement shall end; replaced for each statement.
     pub statement: Mutex<CancellationToken>,
     /// Cancelled when the connection shall end.
@@ -241,7 +243,7 @@ impl Coordinator {
         user: String,
         database: String,
         application_name: String,
-        client_address: String,
+        [client_address, server_address]: [String; 2],
     ) -> Result<Arc<ConnectedSession>, Report> {
         let now = self.clock.unix_micros();
         let open_database = self.open_database(&database)?;
@@ -257,6 +259,7 @@ impl Coordinator {
             open_database,
             application_name: Mutex::new(application_name),
             client_address,
+            server_address,
             statement: Mutex::new(CancellationToken::new()),
             connection: CancellationToken::new(),
             started_micros: now,

@@ -146,7 +146,7 @@ impl CompiledKey {
         let (child_columns, child_types) = columns_of(child, &definition.columns).ok_or_else(gone)?;
         let (parent_columns, parent_types) = columns_of(&parent, &definition.referenced_columns).ok_or_else(gone)?;
         let cast = |from: SqlType, to: SqlType| -> Result<RowExpression, Report> {
-            let bound = sql::bind_expression("c", &[("c".to_owned(), from)], to, settings).map_err(|e| e.report())?;
+            let bound = sql::bind_expression("c", &[("c".to_owned(), from, None)], to, settings).map_err(|e| e.report())?;
             RowExpression::compile(&bound.expr, &[("t", &[from])], &[], to, settings)
         };
         let (mut conversions, mut assigned) = (Vec::new(), Vec::new());

@@ -132,12 +132,12 @@ impl TargetTable {
         let map = state.partition_map(table.storage).ok_or_else(missing_map)?;
         let bounds = state.bounds(table.storage).ok_or_else(missing_map)?;
         let visible: Arc<[usize]> = table.visible_columns().map(|c| place(c.attnum)).collect();
-        let names: Vec<(String, SqlType)> = table.visible_columns().map(|c| (c.name.clone(), c.ty)).collect();
+        let names: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
         let mut checks = Vec::with_capacity(table.checks.len());
         let reader = LazyCell::new(|| settings.for_definition());
         for check in &table.checks {
             let expr = sql::bind_expression(&check.expression, &names, Scalar::Bool.into(), &reader).map_err(|e| e.report())?;
-            let types: Vec<SqlType> = names.iter().map(|(_, ty)| *ty).collect();
+            let types: Vec<SqlType> = names.iter().map(|(_, ty, _)| *ty).collect();
             checks.push(CompiledCheck {
                 name: check.name.clone(),
                 condition: RowExpression::compile(&expr.expr, &[("t", &types)], &[], Scalar::Bool.into(), settings)?,
@@ -147,7 +147,7 @@ impl TargetTable {
         for (at, column) in table.visible_columns().enumerate() {
             domains.extend(guard(column.ty, column.domain, settings)?.map(|guard| (at, guard)));
         }
-        let types: Vec<SqlType> = names.iter().map(|(_, ty)| *ty).collect();
+        let types: Vec<SqlType> = names.iter().map(|(_, ty, _)| *ty).collect();
         let mut generated = Vec::new();
         for (at, column) in table.visible_columns().enumerate().filter(|(_, c)| c.generated == Some(Generated::Stored)) {
             let text = column.default.as_deref().unwrap_or("NULL");

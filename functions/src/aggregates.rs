@@ -7,6 +7,7 @@
 
 mod collecting;
 mod documents;
+pub(crate) mod float_extremes;
 mod multiranges;
 mod ordered;
 mod rows;
@@ -15,6 +16,7 @@ mod table;
 mod totals;
 mod udf;
 
+use std::convert::identity;
 use std::sync::Arc;
 
 use common::sqlstate::SqlState;
@@ -93,15 +95,8 @@ pub(crate) struct Resolved {
     pub(crate) args: Vec<Expr>,
     pub(crate) distinct: bool,
     pub(crate) result: TypedExpr,
-    /// The function answers the key of a text; see [`Resolved::shown`].
-    pub(crate) is_keyed: bool,
-}
-
-impl Resolved {
-    /// The result's expression, of the one that calls the function.
-    pub(crate) fn shown(is_keyed: bool, call: Expr) -> Expr {
-        if is_keyed { crate::collation::text_of(call) } else { call }
-    }
+    /// Makes the result of what the function answers, which may be a key.
+    pub(crate) shown: fn(Expr) -> Expr,
 }
 
 /// The expression of an aggregate call, with PostgreSQL's result type.
@@ -109,7 +104,7 @@ pub fn aggregate(cx: &ExprContext<'_>, call: AggregateCall) -> Result<TypedExpr>
     let filter = call.filter.clone().map(Box::new);
     let resolved = resolve(cx, call)?;
     let function = AggregateFunction::new_udf(resolved.function, resolved.args, resolved.distinct, filter, Vec::new(), None);
-    let expr = Resolved::shown(resolved.is_keyed, Expr::AggregateFunction(function));
+    let expr = (resolved.shown)(Expr::AggregateFunction(function));
     Ok(TypedExpr { expr, ..resolved.result })
 }
 
@@ -161,9 +156,13 @@ pub(crate) fn resolve(cx: &ExprContext<'_>, mut call: AggregateCall) -> Result<R
         Implementation::Native(function) => {
             let Some(arg) = args.into_iter().next() else { return Err(undefined(&call.name, &call.args)) };
             let result = TypedExpr { expr: arg.expr.clone(), ty: result, decimal: arg.decimal, collation };
-            let rules = collation.rules();
-            let arg = if let Some(rules) = rules { crate::collation::extreme_key(&arg, rules) } else { arg };
-            Ok(Resolved { function: function(), args: vec![arg.expr], distinct: false, result, is_keyed: rules.is_some() })
+            let (key, shown): (_, fn(Expr) -> Expr) = match (collation.rules(), arg.ty.scalar) {
+                (Some(rules), _) => (crate::collation::extreme_key(&arg, rules).expr, crate::collation::text_of),
+                (_, Scalar::Float8) => (float_extremes::rank(arg.expr), float_extremes::float8_of),
+                (_, Scalar::Float4) => (float_extremes::rank(arg.expr), float_extremes::float4_of),
+                _ => (arg.expr, identity),
+            };
+            Ok(Resolved { function: function(), args: vec![key], distinct: false, result, shown })
         }
         Implementation::Rows(kind) => {
             let mut order = if kind.ordered { call.order_by } else { Vec::new() };
@@ -180,7 +179,7 @@ pub(crate) fn resolve(cx: &ExprContext<'_>, mut call: AggregateCall) -> Result<R
 
 fn count(args: Vec<Expr>, distinct: bool) -> Resolved {
     let result = TypedExpr::new(lit(0_i64), Scalar::Int8);
-    Resolved { function: count_udaf(), args, distinct, result, is_keyed: false }
+    Resolved { function: count_udaf(), args, distinct, result, shown: identity }
 }
 
 /// Arguments whose text depends on the session's settings are made text before they are collected: accumulators know no settings.
@@ -224,5 +223,5 @@ fn own(
     let function = OwnAggregate::new(definition, count, types, result, distinct, directions);
     let args = all.into_iter().map(|a| a.expr).collect();
     let result = TypedExpr::new(lit(0_i64), result);
-    Ok(Resolved { function: Arc::new(AggregateUDF::new_from_impl(function)), args, distinct: false, result, is_keyed: false })
+    Ok(Resolved { function: Arc::new(AggregateUDF::new_from_impl(function)), args, distinct: false, result, shown: identity })
 }

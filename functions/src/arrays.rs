@@ -36,7 +36,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
     for op in ELEMENT_OPERATORS {
         for quantifier in ["any", "all"] {
             let signature = format!("{quantifier} {op}(any,anyarray) bool");
-            out.push(row(&signature, quantified).hidden());
+            out.push(row(&signature, quantified).nullable().hidden());
         }
     }
     out
@@ -88,16 +88,11 @@ fn nested(args: &Args<'_>) -> Result<Datum, ValueError> {
     array::nest(&parts).map(Datum::Array)
 }
 
-/// `array[i]`, `array[i][j]`, `array[l:u]`; `json[key]` is `->`.
+/// `array[i]`, `array[i][j]`, `array[l:u]`; `jsonb[key][key]` is `#>`.
 pub fn subscript(cx: &ExprContext<'_>, value: TypedExpr, subscripts: Vec<Subscript>) -> Result<TypedExpr> {
     if value.ty.scalar == Scalar::Jsonb && !value.ty.is_array {
-        return subscripts.into_iter().try_fold(value, |value, subscript| match subscript {
-            Subscript::Index(index) => binary_operator(cx, "->", value, index),
-            Subscript::Slice(..) => {
-                let message = "jsonb subscript does not support slices".to_owned();
-                Err(FunctionError::TypeMismatch { message, hint: None })
-            }
-        });
+        let steps = subscripts.into_iter().map(|subscript| json_step(cx, subscript)).collect::<Result<_>>()?;
+        return binary_operator(cx, "#>", value, array_constructor(cx, steps)?);
     }
     if value.ty == Scalar::Name.into()
         && let [Subscript::Index(index)] = subscripts.as_slice()
@@ -175,17 +170,30 @@ pub fn assign_subscript(
 fn assign_in_json(cx: &ExprContext<'_>, json: TypedExpr, subscripts: Vec<Subscript>, value: TypedExpr) -> Result<TypedExpr> {
     let (mut steps, mut kinds) = (Vec::with_capacity(subscripts.len()), String::new());
     for subscript in subscripts {
-        let Subscript::Index(step) = subscript else {
-            return Err(FunctionError::TypeMismatch { message: "jsonb subscript does not support slices".to_owned(), hint: None });
-        };
-        kinds.push(if matches!(step.ty.scalar, Scalar::Int2 | Scalar::Int4 | Scalar::Int8) { 'i' } else { 'k' });
-        steps.push(coerce(cx, step, Scalar::Text.into(), CastContext::Explicit)?);
+        let is_number = matches!(&subscript, Subscript::Index(step) if matches!(step.ty.scalar, Scalar::Int2 | Scalar::Int4));
+        kinds.push(if is_number { 'i' } else { 'k' });
+        steps.push(json_step(cx, subscript)?);
     }
     let steps = array_constructor(cx, steps)?;
     let types = vec![json.ty, steps.ty, Scalar::Text.into(), value.ty];
     let kinds = literal(&Datum::Text(kinds), Scalar::Text.into());
     let args = vec![json.expr, steps.expr, kinds.expr, value.expr];
     Ok(TypedExpr::new(call_hidden("jsonb_assign(jsonb,text[],text,jsonb) jsonb", types, Scalar::Jsonb.into(), args), Scalar::Jsonb))
+}
+
+/// A subscript of a jsonb as a step of a path.
+fn json_step(cx: &ExprContext<'_>, subscript: Subscript) -> Result<TypedExpr> {
+    let Subscript::Index(index) = subscript else {
+        return Err(FunctionError::TypeMismatch { message: "jsonb subscript does not support slices".to_owned(), hint: None });
+    };
+    if ![Scalar::Int4, Scalar::Text].into_iter().any(|ty| crate::resolution::casts_implicitly(index.ty, ty.into())) {
+        let message = format!("subscript type {} is not supported", type_word(index.ty));
+        return Err(FunctionError::TypeMismatch {
+            message,
+            hint: Some("jsonb subscript must be coercible to either integer or text.".to_owned()),
+        });
+    }
+    coerce(cx, index, Scalar::Text.into(), CastContext::Explicit)
 }
 
 fn subscriptable(value: TypedExpr) -> Result<TypedExpr> {
@@ -303,7 +311,7 @@ pub fn any_all(cx: &ExprContext<'_>, left: TypedExpr, op: &str, array: TypedExpr
     let element = array.ty.element();
     let common = match left.is_unknown() {
         true => Some(element.without_typmod()),
-        false => of_two(left.ty, element).or_else(|| operand_type(cx, op, [left.ty, element])),
+        false => operand_type(cx, op, [left.ty, element]).or_else(|| of_two(left.ty, element)),
     };
     let undefined = || FunctionError::UndefinedOperator(format!("{} {op} {}", type_word(left.ty), type_word(element)));
     let common = common.ok_or_else(undefined)?;
@@ -318,11 +326,11 @@ pub fn any_all(cx: &ExprContext<'_>, left: TypedExpr, op: &str, array: TypedExpr
     Ok(TypedExpr::new(expr, Scalar::Bool))
 }
 
-/// The one type in which an operator takes both operands, of types that have none in common: `"char"` and varchar compare as texts.
+/// The one type in which an operator takes both operands: `"char"` and varchar compare as texts.
 fn operand_type(cx: &ExprContext<'_>, op: &str, types: [SqlType; 2]) -> Option<SqlType> {
     let Selection::Found(candidate) = select_operator(cx.casts(), crate::registry::named(op), &types) else { return None };
     match candidate.definition.args.as_slice() {
-        [ArgType::Exact(left), ArgType::Exact(right)] if left == right => Some(*left),
+        [ArgType::Exact(left), ArgType::Exact(right)] if !left.scalar.is_row() => of_two(*left, *right),
         _ => None,
     }
 }
@@ -364,8 +372,9 @@ fn quantified(args: &Args<'_>) -> Result<Datum, ValueError> {
     let deciding = quantifier == "any";
     let element_type = args.ty(0);
     let mut unknown = false;
-    for element in args.array(1)?.iter() {
-        if element.is_null() {
+    let Datum::Array(elements) = args.value(1) else { return Ok(Datum::Null) };
+    for element in elements.iter() {
+        if element.is_null() || args.value(0).is_null() {
             unknown = true;
         } else if holds(op, args.value(0), element, element_type)? == deciding {
             return Ok(Datum::Bool(deciding));

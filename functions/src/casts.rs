@@ -73,7 +73,7 @@ fn converted(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastCo
 fn built_in(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastContext) -> Result<TypedExpr> {
     let from = expr.ty;
     let refused = || FunctionError::CannotCast { from: from.without_typmod(), to: to.without_typmod() };
-    let (weakest, path) = paths::find(from, to).ok_or_else(refused)?;
+    let (weakest, path) = paths::find(from, to).filter(|_| to.scalar != Scalar::Unknown).ok_or_else(refused)?;
     if weakest > context {
         return Err(refused());
     }

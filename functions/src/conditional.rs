@@ -1,5 +1,6 @@
 //! COALESCE, NULLIF, GREATEST and LEAST: not functions but expressions, as they choose among arguments of one type.
 
+use std::cell::Cell;
 use std::cmp::Ordering;
 
 use common::columns::cell;
@@ -16,6 +17,7 @@ use crate::collation::{common_collation, extreme_key, text_of};
 use crate::common_types::unify;
 use crate::context::{CastContext, ExprContext};
 use crate::definition::{Call, Definition, columns_typed};
+use crate::effects::{case_operand, has_subquery, needs_guard};
 use crate::error::{FunctionError, Result, raise, raise_row};
 use crate::keys::write_key;
 use crate::literals::{constant, null};
@@ -24,8 +26,19 @@ use crate::resolution::{Selection, cast_arguments, select_operator};
 use crate::resolve::{Subscript, array_constructor, binary_operator, call, cast, literal, subscript};
 use crate::typed_expr::TypedExpr;
 
+/// `WHEN hold(x) THEN held()` is `WHEN x IS NOT NULL THEN x` with `x` computed once. A CASE computes a THEN right behind its WHEN, for just the rows for
+/// which that holds; being volatile, neither is moved from there.
+const HOLD: &str = "hold(any) bool";
+const HELD: &str = "held(any) any";
+
+thread_local! {
+    static HELD_VALUES: Cell<Option<ArrayRef>> = const { Cell::new(None) };
+}
+
 pub(crate) fn definitions() -> Vec<Definition> {
     vec![
+        columns_typed(HOLD, hold, |_| arrow::datatypes::DataType::Boolean).nullable().volatile().hidden(),
+        columns_typed(HELD, held, first_type).nullable().volatile().hidden(),
         columns_typed("greatest(variadic any) any", |call, args| extreme(call, args, Ordering::Greater), first_type).nullable().hidden(),
         columns_typed("least(variadic any) any", |call, args| extreme(call, args, Ordering::Less), first_type).nullable().hidden(),
         columns_typed("coalesce(variadic any) any", first_present, first_type).nullable().hidden(),
@@ -54,13 +67,20 @@ fn coalesce(cx: &ExprContext<'_>, args: Vec<TypedExpr>) -> Result<TypedExpr> {
     if args.is_empty() {
         return Ok(last);
     }
-    if args.iter().any(|a| a.expr.is_volatile()) {
+    // A CASE says each argument twice, which is to be spared a subquery where the others may as well be computed for all rows.
+    let is_idle = |arg: &TypedExpr| !needs_guard(&arg.expr) && !has_subquery(&arg.expr);
+    if (has_subquery(&args[0].expr) || args[0].expr.is_volatile()) && args[1..].iter().chain([&last]).all(is_idle) {
         args.push(last);
         let types = vec![ty; args.len()];
         let expr = call_hidden("coalesce(variadic any) any", types, ty, args.into_iter().map(|a| a.expr).collect());
         return Ok(TypedExpr { expr, ty, decimal, collation });
     }
     let branches = args.into_iter().map(|a| {
+        if a.expr.is_volatile() {
+            let form = Expr::Literal(ScalarValue::try_from(&a.arrow()).unwrap_or(ScalarValue::Null), None);
+            let present = call_hidden(HOLD, vec![ty], Scalar::Bool.into(), vec![a.expr]);
+            return (Box::new(present), Box::new(call_hidden(HELD, vec![ty], ty, vec![form])));
+        }
         let present = if constant(&a.expr, a.ty).is_some_and(|v| v.is_null()) {
             Expr::Literal(ScalarValue::Boolean(Some(false)), None)
         } else {
@@ -68,7 +88,12 @@ fn coalesce(cx: &ExprContext<'_>, args: Vec<TypedExpr>) -> Result<TypedExpr> {
         };
         (Box::new(present), Box::new(a.expr))
     });
-    let case = Case { expr: None, when_then_expr: branches.collect(), else_expr: Some(Box::new(last.expr)) };
+    let when_then_expr: Vec<_> = branches.collect();
+    let case = Case {
+        expr: case_operand(when_then_expr.iter().map(|(when, _)| when.as_ref())),
+        when_then_expr,
+        else_expr: Some(Box::new(last.expr)),
+    };
     Ok(TypedExpr { expr: Expr::Case(case), ty, decimal, collation })
 }
 
@@ -96,8 +121,9 @@ fn nullif(cx: &ExprContext<'_>, left: &TypedExpr, right: &TypedExpr) -> Result<T
 
 fn extreme_of(cx: &ExprContext<'_>, args: Vec<TypedExpr>, name: &str) -> Result<TypedExpr> {
     let (mut args, ty) = unify(cx, args, if name == "greatest" { "GREATEST" } else { "LEAST" })?;
-    for arg in &args {
-        crate::keys::sort_key_expr(cx, arg.clone())?;
+    if crate::keys::check_order(ty).is_err() {
+        let message = format!("could not identify a comparison function for type {}", ty.element().plain_name());
+        return Err(FunctionError::WrongUse { sqlstate: common::sqlstate::SqlState::UNDEFINED_FUNCTION, message });
     }
     if args.len() == 1 {
         return args.pop().ok_or_else(|| FunctionError::Internal("no argument".into()));
@@ -128,6 +154,18 @@ fn pick(
     arrays.push(nulls);
     let sources: Vec<&dyn Array> = arrays.iter().map(AsRef::as_ref).collect();
     Ok(ColumnarValue::Array(interleave(&sources, &indices)?))
+}
+
+fn hold(_: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
+    let values = args.args[0].to_array(args.number_rows)?;
+    let present = arrow::compute::is_not_null(&values)?;
+    HELD_VALUES.set(Some(arrow::compute::filter(&values, &present)?));
+    Ok(ColumnarValue::Array(std::sync::Arc::new(present)))
+}
+
+fn held(_: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
+    let values = HELD_VALUES.take().filter(|values| values.len() == args.number_rows);
+    values.map(ColumnarValue::Array).ok_or_else(|| crate::error::internal("COALESCE has lost its values"))
 }
 
 fn first_present(_: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {

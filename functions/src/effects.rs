@@ -20,6 +20,11 @@ pub fn needs_guard(expr: &Expr) -> bool {
     })
 }
 
+/// The operand for a CASE of these conditions. DataFusion tries those of a CASE without one while it plans, so volatile ones are compared with TRUE.
+pub fn case_operand<'a>(conditions: impl IntoIterator<Item = &'a Expr>) -> Option<Box<Expr>> {
+    conditions.into_iter().any(Expr::is_volatile).then(|| Box::new(datafusion::logical_expr::lit(true)))
+}
+
 /// The subquery that an expression is.
 pub fn subquery_of(expr: &Expr) -> Option<&Subquery> {
     match expr {

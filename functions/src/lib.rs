@@ -39,6 +39,7 @@ pub mod registry;
 mod resolution;
 pub mod resolve;
 pub mod routines;
+mod row_counts;
 mod set_returning;
 pub mod typed_expr;
 mod windows;

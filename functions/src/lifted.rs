@@ -225,10 +225,11 @@ impl ScalarUDFImpl for LiftedFunction {
         Ok(arg_types.to_vec())
     }
 
-    /// A strict function of a NULL is NULL, and its other arguments are not computed: they may hold errors.
+    /// A strict function of a NULL is NULL, and its other arguments are not computed; but a call of constants that is still among them has an error to tell.
     fn simplify(&self, args: Vec<Expr>, info: &SimplifyContext) -> DataFusionResult<ExprSimplifyResult> {
         let is_null = |arg: &Expr| matches!(arg, Expr::Literal(value, _) if value.is_null());
-        if !self.definition.strict || self.is_key() || !args.iter().any(is_null) {
+        let has_failed = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if !part.is_volatile_node() && call.args.iter().all(|arg| arg.as_literal().is_some()));
+        if !self.definition.strict || !args.iter().any(is_null) || args.iter().any(|arg| crate::effects::has_part(arg, has_failed)) {
             return Ok(ExprSimplifyResult::Original(args));
         }
         let types = args.iter().map(|arg| info.get_data_type(arg)).collect::<DataFusionResult<Vec<_>>>()?;

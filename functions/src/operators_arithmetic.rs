@@ -7,7 +7,7 @@ use common::datum::Datum;
 use common::types::Scalar;
 use datafusion::arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, Datum as ArrowDatum, PrimitiveArray};
 use datafusion::arrow::compute::kernels::{arity, numeric};
-use datafusion::arrow::datatypes::{Float32Type, Float64Type};
+use datafusion::arrow::datatypes::{DataType, Float32Type, Float64Type};
 use datafusion::arrow::error::ArrowError;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DataFusionResult;
@@ -19,6 +19,7 @@ use crate::casts::coerce;
 use crate::context::CastContext;
 use crate::definition::{Args, Build, Definition, build, columns, row};
 use crate::error::{FunctionError, Result, internal, raise, raise_arrow};
+use crate::primitive_columns::unary;
 use crate::resolution;
 use crate::typed_expr::TypedExpr;
 
@@ -125,7 +126,12 @@ fn as_doubles(build: &Build<'_>, args: Vec<TypedExpr>) -> Result<TypedExpr> {
 
 fn negate(args: &ScalarFunctionArgs, type_name: &str) -> DataFusionResult<ColumnarValue> {
     let operand = args.args.first().ok_or_else(|| internal("negation has one operand"))?;
-    crate::casts::kernel::on_array(operand, |array| numeric::neg(array).map_err(|e| raise_arrow(e, type_name)))
+    // NaN has no sign.
+    match operand.data_type() {
+        ty @ DataType::Float32 => unary::<Float32Type, Float32Type>(operand, ty, |v| Ok(if v.is_nan() { v } else { -v })),
+        ty @ DataType::Float64 => unary::<Float64Type, Float64Type>(operand, ty, |v| Ok(if v.is_nan() { v } else { -v })),
+        _ => crate::casts::kernel::on_array(operand, |array| numeric::neg(array).map_err(|e| raise_arrow(e, type_name))),
+    }
 }
 
 fn float_error<T>(message: &str) -> Result<T, ValueError> {

@@ -2,18 +2,22 @@
 
 use common::datum::Datum;
 use common::types::{Scalar, SqlType};
+use datafusion::arrow::datatypes::{Date32Type, TimestampMicrosecondType};
+use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::expr::BinaryExpr;
-use datafusion::logical_expr::{Expr, Operator};
+use datafusion::logical_expr::{ColumnarValue, Expr, Operator, ScalarFunctionArgs};
 use types::datetime;
 
 use crate::casts::coerce;
 use crate::collation::Derivation;
 use crate::context::CastContext;
 use crate::decimals;
-use crate::definition::{Build, Definition, build};
+use crate::definition::{Build, Call, Definition, build, columns};
 use crate::error::{FunctionError, Result};
 use crate::keys::order_key;
-use crate::literals::{constant, literal};
+use crate::literals::{constant, fold, literal};
+use crate::primitive_columns;
+use crate::registry::call_hidden;
 use crate::typed_expr::TypedExpr;
 
 /// The comparison operators.
@@ -85,6 +89,8 @@ pub(crate) fn definitions() -> Vec<Definition> {
             }
         }
     }
+    out.push(columns(date_key(Scalar::Timestamp.into()), midnights).hidden());
+    out.push(columns(date_key(Scalar::Timestamptz.into()), midnights).stable().hidden());
     // These have no order.
     out.extend(["=(xid,xid) bool", "<>(xid,xid) bool", "=(cid,cid) bool"].map(|signature| build(signature, compare)));
     out
@@ -174,8 +180,26 @@ fn same_type(build: &Build<'_>, left: TypedExpr, right: TypedExpr) -> Result<(Ty
         return Ok((narrow, right));
     }
     let wider = if rank(left.ty) > rank(right.ty) { left.ty } else { right.ty }.without_typmod();
-    let cast = |e| coerce(build.cx, e, wider, CastContext::Implicit);
+    let cast = |e: TypedExpr| match e.ty.scalar {
+        Scalar::Date => Ok(fold(TypedExpr::new(call_hidden(date_key(wider), vec![e.ty], wider, vec![e.expr]), wider))),
+        _ => coerce(build.cx, e, wider, CastContext::Implicit),
+    };
     Ok((cast(left)?, cast(right)?))
+}
+
+fn date_key(beside: SqlType) -> &'static str {
+    if beside.scalar == Scalar::Timestamp { "midnight(date) timestamp" } else { "midnight_in_zone(date) timestamptz" }
+}
+
+/// Dates as timestamps for a comparison: one beyond these stands between the last of them and infinity.
+fn midnights(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
+    primitive_columns::unary::<Date32Type, TimestampMicrosecondType>(&args.args[0], call.result.arrow(), |date| {
+        let midnight = match call.result.scalar {
+            Scalar::Timestamp => datetime::date_to_timestamp(date),
+            _ => datetime::date_to_timestamptz(date, call.settings.format.time_zone),
+        };
+        Ok(midnight.unwrap_or(if date < 0 { i64::MIN + 1 } else { i64::MAX - 1 }))
+    })
 }
 
 fn rank(ty: SqlType) -> u8 {

@@ -44,6 +44,8 @@ fn all() -> Vec<Definition> {
         crate::collation::definitions(),
         crate::arrays::definitions(),
         crate::conditional::definitions(),
+        crate::row_counts::definitions(),
+        crate::aggregates::float_extremes::definitions(),
         crate::operators_compare::definitions(),
         crate::operators_arithmetic::definitions(),
         crate::decimals::definitions(),

@@ -17,6 +17,7 @@ pub use crate::literals::{
     constant, is_open_parameter, leave_open, literal, parameter, refreshed, scalar_value, settle_unknown, unknown_literal,
 };
 pub use crate::named_arguments::arrange as arrange_named_arguments;
+pub use crate::row_counts::row_count;
 pub use crate::set_returning::{SetReturning, is_set_returning, ordinality, set_of_one, set_returning};
 pub use crate::windows::{Exclusion, FrameEnd, FrameUnits, SoughtFrame, WindowCall, is_window, window};
 
@@ -43,6 +44,12 @@ pub fn binary_operator(cx: &ExprContext<'_>, op: &str, left: TypedExpr, right: T
     let types = [left.ty, right.ty];
     let shown = if symbol == "=" { "=" } else { op };
     match select_operator(cx.casts(), registry::named(symbol), &types) {
+        // Their `=` compares sizes, and knows nothing of NULL.
+        Selection::Found(_) if op.starts_with("IS") && types.iter().any(|ty| matches!(ty.scalar, Scalar::Geometry(_))) => {
+            let equal = binary_operator(cx, "=", left.clone(), right.clone())?.expr.is_true();
+            let same = equal.or(refreshed(cx, left).expr.is_null().and(refreshed(cx, right).expr.is_null()));
+            Ok(TypedExpr::new(if op == "IS DISTINCT FROM" { !same } else { same }, Scalar::Bool))
+        }
         Selection::Found(candidate) => apply(cx, &candidate, vec![left, right], op),
         Selection::Nothing => Err(FunctionError::UndefinedOperator(format!("{} {shown} {}", type_word(types[0]), type_word(types[1])))),
         Selection::Ambiguous => Err(FunctionError::AmbiguousOperator(format!("{} {shown} {}", type_word(types[0]), type_word(types[1])))),

@@ -114,8 +114,7 @@ fn over_aggregate(cx: &ExprContext<'_>, call: WindowCall) -> Result<TypedExpr> {
         return unsupported("aggregate ORDER BY is not implemented for window functions");
     }
     let resolved = aggregates::resolve(cx, call.function.clone())?;
-    let is_keyed = resolved.is_keyed;
-    let shown = |call: TypedExpr| TypedExpr { expr: aggregates::Resolved::shown(is_keyed, call.expr.clone()), ..call };
+    let shown = |call: TypedExpr| TypedExpr { expr: (resolved.shown)(call.expr.clone()), ..call };
     if let Some(exclusion) = call.exclusion.or(call.sought.is_some().then_some(Exclusion::NoOthers)) {
         let (function, args) =
             exclusion::aggregate(exclusion, call.sought.as_ref(), resolved.function, resolved.args, call.function.filter.clone());

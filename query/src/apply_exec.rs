@@ -19,7 +19,6 @@ use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::session_state::SessionState;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, Subquery, UserDefinedLogicalNode};
 use datafusion::optimizer::Optimizer;
 use datafusion::physical_expr::{Distribution, EquivalenceProperties, PhysicalExpr};
@@ -33,6 +32,7 @@ use futures::{StreamExt, TryStreamExt};
 use crate::apply::{Apply, ApplyKind, seal};
 use crate::call_order::compute_values;
 use crate::errors::raise;
+use crate::recursion::scan_of_task;
 use crate::short_circuit::guard_operands;
 
 /// Dependent plans that run at the same time.
@@ -136,11 +136,7 @@ fn with_values(plan: LogicalPlan, values: &HashMap<&Column, &ScalarValue>) -> Re
         })
     };
     let replaced = plan.transform_up_with_subqueries(|node| {
-        let names = NamePreserver::new(&node);
-        let changed = node.map_expressions(|expr| {
-            let name = names.save(&expr);
-            Ok(expr.transform_up(constant)?.update_data(|expr| name.restore(expr)))
-        })?;
+        let changed = crate::simplify::rewrite_expressions(node, |expr| expr.transform_up(constant))?;
         if changed.transformed { changed.map_data(LogicalPlan::recompute_schema) } else { Ok(changed) }
     })?;
     Ok(replaced.data)
@@ -486,7 +482,8 @@ impl fmt::Debug for QueryPlanner {
 #[async_trait::async_trait]
 impl datafusion::execution::context::QueryPlanner for QueryPlanner {
     async fn create_physical_plan(&self, plan: &LogicalPlan, session: &dyn Session) -> Result<Arc<dyn ExecutionPlan>> {
-        let plan = compute_values(guard_operands(seal(plan.clone())?)?, session)?;
+        let last_steps = |node| guard_operands(node)?.transform_data(scan_of_task)?.transform_data(|node| compute_values(node, session));
+        let plan = seal(plan.clone())?.transform_up_with_subqueries(last_steps)?.data;
         self.planner.create_physical_plan(&plan, session).await
     }
 }

@@ -5,16 +5,15 @@
 use std::fmt;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_expr::{Distribution, EquivalenceProperties, LexOrdering, OrderingRequirements, PhysicalExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::projection::{ProjectionExec, ProjectionExpr};
@@ -25,19 +24,13 @@ use futures::StreamExt;
 
 use crate::scatter_rule::is_bound_to_coordinator;
 
-/// The plan with the volatile expressions of its VALUES computed, row after row; DataFusion would compute them next, column after column.
-pub(crate) fn compute_values(plan: LogicalPlan, session: &dyn Session) -> Result<LogicalPlan> {
-    let computed = plan.transform_up_with_subqueries(|node| {
-        let LogicalPlan::Values(mut values) = node else { return Ok(Transformed::no(node)) };
-        let (schema, one) = (DFSchema::empty(), RecordBatchOptions::new().with_row_count(Some(1)));
-        let row = RecordBatch::try_new_with_options(Arc::clone(schema.inner()), Vec::new(), &one)?;
-        for expr in values.values.iter_mut().flatten().filter(|expr| expr.is_volatile()) {
-            let value = session.create_physical_expr(std::mem::take(expr), &schema)?.evaluate(&row)?.into_array(1)?;
-            *expr = Expr::Literal(ScalarValue::try_from_array(&value, 0)?, None);
-        }
-        Ok(Transformed::yes(LogicalPlan::Values(values)))
-    })?;
-    Ok(computed.data)
+/// VALUES with its volatile expressions computed, row after row; DataFusion would compute them next, column after column.
+pub(crate) fn compute_values(node: LogicalPlan, session: &dyn Session) -> Result<Transformed<LogicalPlan>> {
+    let LogicalPlan::Values(mut values) = node else { return Ok(Transformed::no(node)) };
+    for expr in values.values.iter_mut().flatten().filter(|expr| expr.is_volatile()) {
+        *expr = crate::simplify::computed(expr, session.execution_props())?;
+    }
+    Ok(Transformed::yes(LogicalPlan::Values(values)))
 }
 
 /// Makes a [`CallsExec`] of each projection in which the order of calls shows.

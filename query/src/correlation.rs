@@ -99,7 +99,9 @@ fn plan_has_subquery(plan: &LogicalPlan) -> Result<bool> {
 /// Whether an expression is a subquery that cannot stay as it is.
 fn needs_more(expr: &Expr) -> bool {
     match expr {
-        Expr::ScalarSubquery(subquery) => !subquery.outer_ref_columns.is_empty() || hides_null(&subquery.subquery),
+        Expr::ScalarSubquery(Subquery { subquery: plan, outer_ref_columns, .. }) => {
+            !outer_ref_columns.is_empty() || hides_null(plan) || is_volatile_plan(plan) || crate::recursion::reads_working_table(plan)
+        }
         other => subquery_of(other).is_some(),
     }
 }
@@ -166,7 +168,7 @@ impl Applier {
         let rewritten = expr.transform_down(|part| {
             let done = |expr| Ok(Transformed::new(expr, true, TreeNodeRecursion::Jump));
             match part {
-                Expr::Case(case) if case.expr.is_none() && holds_subquery(&case) => {
+                Expr::Case(case) if case.expr.as_deref().is_none_or(|operand| *operand == lit(true)) && holds_subquery(&case) => {
                     done(self.case(case, input, in_filter, in_projection)?)
                 }
                 Expr::ScalarSubquery(subquery) => {
@@ -219,30 +221,12 @@ impl Applier {
     /// The subqueries of a branch are asked for the rows that take it alone.
     fn case(&mut self, case: Case, input: &mut Arc<LogicalPlan>, in_filter: bool, in_projection: bool) -> Result<Expr> {
         let around = self.guard.take();
-        // The conditions so far, and which of them is to hold: as a CASE, so that none is computed where an earlier one holds. Its values are numbers:
-        // one of truth values would be simplified to AND and OR, which compute all of it.
-        let number = |holds: bool| lit(i32::from(holds));
+        // Which of the conditions so far is the first to hold: as a CASE, so that none is computed where an earlier one holds.
         let guard = |conditions: &[Expr], wanted: Option<usize>| -> Expr {
-            let when = |(at, condition): (usize, &Expr)| (Box::new(condition.clone()), Box::new(number(wanted == Some(at))));
-            let when_then_expr: Vec<_> = conditions.iter().enumerate().map(when).collect();
-            let within = match when_then_expr.is_empty() {
-                true => lit(true),
-                false => {
-                    Expr::Case(Case { expr: None, when_then_expr, else_expr: Some(Box::new(number(wanted.is_none()))) }).eq(number(true))
-                }
-            };
-            match &around {
-                Some(around) => {
-                    let inner = Expr::Case(Case {
-                        expr: None,
-                        when_then_expr: vec![(Box::new(within), Box::new(number(true)))],
-                        else_expr: Some(Box::new(number(false))),
-                    });
-                    let when_then_expr = vec![(Box::new(around.clone()), Box::new(inner))];
-                    Expr::Case(Case { expr: None, when_then_expr, else_expr: Some(Box::new(number(false))) }).eq(number(true))
-                }
-                None => within,
-            }
+            let outside = around.iter().map(|around| (around.clone().is_not_true(), false));
+            let within = conditions.iter().enumerate().map(|(at, condition)| (condition.clone(), wanted == Some(at)));
+            let whens: Vec<_> = outside.chain(within).map(|(when, holds)| (Box::new(when), Box::new(lit(holds)))).collect();
+            if whens.is_empty() { lit(true) } else { Expr::Case(Case::new(None, whens, Some(Box::new(lit(wanted.is_none()))))) }
         };
         let mut conditions = Vec::with_capacity(case.when_then_expr.len());
         let mut when_then_expr = Vec::with_capacity(case.when_then_expr.len());
@@ -263,11 +247,18 @@ impl Applier {
             None => None,
         };
         self.guard = around;
-        Ok(Expr::Case(Case { expr: None, when_then_expr, else_expr }))
+        Ok(Expr::Case(Case { expr: case.expr, when_then_expr, else_expr }))
     }
 
     fn apply(&mut self, input: &mut Arc<LogicalPlan>, dependent: Arc<LogicalPlan>, kind: ApplyKind) -> Result<Expr> {
-        let apply = Apply::new(Arc::clone(input), dependent, kind, self.name())?.guarded(self.guard.clone());
+        // Binding may say one subquery twice, as for COALESCE: it runs once.
+        let guard = self.guard.clone().filter(|guard| *guard != lit(true));
+        let is_same =
+            |known: &&Apply| known.kind == kind && known.dependent == dependent && (known.guard.is_none() || known.guard == guard);
+        if let Some(known) = std::iter::successors(Apply::of(input), |apply| Apply::of(&apply.input)).find(is_same) {
+            return Ok(known.result());
+        }
+        let apply = Apply::new(Arc::clone(input), dependent, kind, self.name())?.guarded(guard);
         let result = apply.result();
         *input = Arc::new(apply.into_plan());
         Ok(result)

@@ -16,12 +16,11 @@ use common::types::SqlType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::Expr;
-use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 
 use crate::errors::report;
 use crate::pruning::Constraints;
+use crate::simplify::Simplifier;
 use crate::stored_expression;
 
 /// What filters say of a table's columns, and of what its indexes compute.
@@ -96,7 +95,7 @@ impl IndexConditions {
 
 struct Reading<'a> {
     table: &'a Table,
-    simplifier: ExprSimplifier,
+    simplifier: Simplifier,
 }
 
 impl Reading<'_> {
@@ -108,13 +107,13 @@ impl Reading<'_> {
             Ok(of_table.map_or_else(|| Transformed::no(part.clone()), |c| Transformed::yes(Expr::Column(Column::new_unqualified(&c.name)))))
         });
         let named = named.map_err(|e| report(&e))?.data;
-        self.simplifier.simplify(named).map_err(|e| report(&e))
+        self.simplifier.simplify(named).map(|simpler| simpler.data).map_err(|e| report(&e))
     }
 }
 
-fn simplifier(schema: &Schema) -> Result<ExprSimplifier, Report> {
+fn simplifier(schema: &Schema) -> Result<Simplifier, Report> {
     let schema = DFSchema::try_from(schema.clone()).map_err(|e| report(&e))?;
-    Ok(ExprSimplifier::new(SimplifyContext::builder().with_schema(Arc::new(schema)).build()))
+    Ok(Simplifier::new(Arc::new(schema), Arc::default()))
 }
 
 fn replaced(filter: Expr, target: &Expr, name: &str) -> Result<Expr, Report> {

@@ -7,6 +7,7 @@
 //! - [`scan_exec`], [`scatter_exec`]: the leaf beside the data, and the operator that sends a fragment to each owner and gathers.
 //! - [`scatter_rule`]: pushes operators from above a scatter into its fragment; [`layout`]: how a scatter's streams follow partitions.
 //! - `outer_constants`, `lost_order`: what DataFusion knows of orders behind joins, put right.
+//! - `simplify`: constants, and the forms of conditions. `recursion`: WITH RECURSIVE.
 //! - `filter_placement`, `short_circuit`, `call_order`: for which rows, and in which order, expressions are computed.
 //! - [`index_lookup`]: from entries of a global index to the rows.
 //! - `correlation`, `correlated_names`: which correlated subqueries become joins, and by what names; `apply`, `apply_exec`: the dependent join for all others.
@@ -38,12 +39,14 @@ mod partition_pruning;
 pub mod planner;
 pub mod pruning;
 pub mod read_log;
+mod recursion;
 pub mod row_expression;
 pub mod scan;
 pub mod scan_exec;
 pub mod scatter_exec;
 pub mod scatter_rule;
 mod short_circuit;
+mod simplify;
 pub mod stored_expression;
 pub mod table;
 pub mod table_tree;

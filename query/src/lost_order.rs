@@ -1,4 +1,6 @@
-//! Sorts what an operator needs in order and is not known to get so.
+//! Orders that DataFusion would lose.
+//!
+//! It leaves out a sort that no operator asks for, though OFFSET, UNION ALL or a window without an order show it.
 //!
 //! A constant column is in any order, and no sort is made for it. But a join does not tell of constants on its right side, so that the merge above it
 //! would find its input without order, and the plan be refused.
@@ -8,13 +10,43 @@ use std::sync::Arc;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
-use datafusion::physical_expr::LexOrdering;
+use datafusion::physical_expr::{Distribution, LexOrdering};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::output_requirements::OutputRequirementExec;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 
-/// The rule; it stands behind the one that places sorts.
+/// Asks for the order of each ORDER BY, as PostgreSQL carries out each. It stands before the rule that places sorts.
+#[derive(Debug)]
+pub(crate) struct KeepWrittenSorts;
+
+impl PhysicalOptimizerRule for KeepWrittenSorts {
+    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+        let asked_for = |node: Arc<dyn ExecutionPlan>| {
+            let Some(sort) = node.downcast_ref::<SortExec>().filter(|sort| sort.fetch().is_none()) else {
+                return Ok(Transformed::no(node));
+            };
+            let order = Some(sort.expr().clone().into());
+            Ok(Transformed::yes(
+                Arc::new(OutputRequirementExec::new(node, order, Distribution::SinglePartition, None)) as Arc<dyn ExecutionPlan>
+            ))
+        };
+        Ok(plan
+            .transform_up(|node| if node.is::<OutputRequirementExec>() { Ok(Transformed::no(node)) } else { node.map_children(asked_for) })?
+            .data)
+    }
+
+    fn name(&self) -> &str {
+        "keep_written_sorts"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// Sorts what an operator needs in order and is not known to get so. It stands behind the one that places sorts.
 #[derive(Debug)]
 pub(crate) struct SortWhereOrderIsLost;
 

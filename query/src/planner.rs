@@ -18,7 +18,6 @@ use datafusion::optimizer::decorrelate_predicate_subquery::DecorrelatePredicateS
 use datafusion::optimizer::eliminate_filter::EliminateFilter;
 use datafusion::optimizer::eliminate_limit::EliminateLimit;
 use datafusion::optimizer::scalar_subquery_to_join::ScalarSubqueryToJoin;
-use datafusion::optimizer::simplify_expressions::SimplifyExpressions;
 use datafusion::optimizer::{Analyzer, AnalyzerRule, Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
@@ -37,9 +36,11 @@ use crate::correlation::{self, ApplyTheRest, Tolerant};
 use crate::errors::report;
 use crate::filter_placement::PlaceFilters;
 use crate::gather::{GatherUnions, streams};
-use crate::lost_order::SortWhereOrderIsLost;
+use crate::lost_order::{KeepWrittenSorts, SortWhereOrderIsLost};
 use crate::outer_constants::ForgetOuterConstants;
+use crate::recursion::OwnRecursion;
 use crate::scatter_rule::{Colocate, PushIntoScatter};
+use crate::simplify::Simplify;
 use crate::yielding::YieldBetweenBatches;
 
 /// Bytes that a merge of ordered streams may read ahead.
@@ -72,11 +73,7 @@ impl Planner {
         options.execution.sort_pushdown_buffer_capacity = READ_AHEAD_BYTES;
         // The binder has cast everything already.
         let analyzer = Analyzer::with_rules(vec![Arc::new(ResolveGroupingFunction) as Arc<dyn AnalyzerRule + Send + Sync>]);
-        let simplifier = Optimizer::with_rules(vec![
-            Arc::new(SimplifyExpressions::new()),
-            Arc::new(EliminateFilter::new()),
-            Arc::new(EliminateLimit::new()),
-        ]);
+        let simplifier = Optimizer::with_rules(vec![Arc::new(Simplify), Arc::new(EliminateFilter::new()), Arc::new(EliminateLimit::new())]);
         let simplifier = Arc::new(simplifier);
         let state = SessionStateBuilder::new()
             .with_config(config)
@@ -158,6 +155,7 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
                 rules.push(Arc::new(Tolerant(DecorrelateLateralJoin::new())));
                 rules.push(Arc::new(ApplyTheRest));
             }
+            "simplify_expressions" => rules.push(Arc::new(Simplify)),
             "push_down_filter" => rules.push(Arc::new(PlaceFilters)),
             _ => rules.push(rule),
         }
@@ -167,13 +165,15 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
 
 /// DataFusion's rules; before the first, what is cut alike is put together, and what may run beside the data goes there when the exchanges are placed.
 fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
-    let mut rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> = vec![Arc::new(KeepCallOrder), Arc::new(Colocate)];
+    let mut rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> =
+        vec![Arc::new(OwnRecursion), Arc::new(KeepCallOrder), Arc::new(Colocate)];
     // Filters have their places, and no scan of ours takes one over.
     for rule in PhysicalOptimizer::new().rules.into_iter().filter(|rule| !rule.name().starts_with("FilterPushdown")) {
         let is_last = rule.name() == "EnsureCooperative";
         let places_sorts = rule.name() == "EnsureRequirements";
         if places_sorts {
             rules.push(Arc::new(ForgetOuterConstants));
+            rules.push(Arc::new(KeepWrittenSorts));
         }
         if is_last {
             rules.push(Arc::new(PushIntoScatter));

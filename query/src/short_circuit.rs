@@ -1,6 +1,6 @@
 //! `b <> 0 AND a / b > 1` divides by no zero.
 //!
-//! DataFusion computes both operands of AND and OR for a whole batch, and its simplifier makes these of a CASE of truth values. So, as the last step
+//! DataFusion computes both operands of AND and OR for a whole batch. So, as the last step
 //! before a plan becomes operators, an operand that [`needs_guard`] is kept from the rows that those before it decide: by a filter of its own, or by a
 //! CASE.
 
@@ -8,21 +8,21 @@ use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{split_binary_owned, split_conjunction_owned};
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator, lit, when};
 use functions::effects::needs_guard;
 
 use crate::filter_placement::filtered;
+use crate::simplify::rewrite_expressions;
 
 /// So many conditions get filters of their own; more of them share one.
 const FILTERS_MAX: usize = 8;
 /// Truth values within the operands of others are guarded so deep: each level doubles the expression.
 const NESTING_MAX: usize = 4;
 
-/// The plan with its operands guarded.
-pub(crate) fn guard_operands(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let guarded = plan.transform_up_with_subqueries(|node| match node {
+/// An operator with its operands guarded.
+pub(crate) fn guard_operands(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    match node {
         LogicalPlan::Filter(filter) if needs_guard(&filter.predicate) => {
             let (risky, safe): (Vec<Expr>, Vec<Expr>) = split_conjunction_owned(filter.predicate).into_iter().partition(needs_guard);
             let mut risky = risky.into_iter().map(condition).collect::<Result<Vec<_>>>()?;
@@ -38,16 +38,14 @@ pub(crate) fn guard_operands(plan: LogicalPlan) -> Result<LogicalPlan> {
         }
         // Its conditions choose partitions and keys.
         LogicalPlan::TableScan(_) => Ok(Transformed::no(node)),
-        _ => {
-            let names = NamePreserver::new(&node);
-            let named = |expr: Expr| match expr.exists(|part| Ok(chain_of(part).is_some()))? {
-                true => Ok(Transformed::yes(names.save(&expr).restore(value(expr, NESTING_MAX)?))),
-                false => Ok(Transformed::no(expr)),
-            };
-            node.map_expressions(|expr| if matches!(expr, Expr::GroupingSet(_)) { expr.map_children(named) } else { named(expr) })
-        }
-    })?;
-    Ok(guarded.data)
+        _ if has_chain(&node)? => rewrite_expressions(node, |expr| value(expr, NESTING_MAX).map(Transformed::yes)),
+        _ => Ok(Transformed::no(node)),
+    }
+}
+
+fn has_chain(node: &LogicalPlan) -> Result<bool> {
+    let step = |part: &Expr| Ok(if chain_of(part).is_some() { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue });
+    Ok(node.apply_expressions(|expr| expr.apply(step))? == TreeNodeRecursion::Stop)
 }
 
 /// AND or OR, if the expression is one with something to guard.

@@ -17,15 +17,8 @@ use datafusion::physical_plan::coop::CooperativeExec;
 pub(crate) struct YieldBetweenBatches;
 
 /// The operators, by name.
-const MULTIPLYING: [&str; 7] = [
-    "CrossJoinExec",
-    "NestedLoopJoinExec",
-    "HashJoinExec",
-    "SortMergeJoinExec",
-    "PiecewiseMergeJoinExec",
-    "UnnestExec",
-    "RecursiveQueryExec",
-];
+const MULTIPLYING: [&str; 7] =
+    ["CrossJoinExec", "NestedLoopJoinExec", "HashJoinExec", "SortMergeJoinExec", "PiecewiseMergeJoinExec", "UnnestExec", "RecursionExec"];
 
 impl PhysicalOptimizerRule for YieldBetweenBatches {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {

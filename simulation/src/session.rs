@@ -65,7 +65,10 @@ impl Connection {
 async fn serve(coordinator: Arc<Coordinator>, settings: Settings, mut requests: mpsc::Receiver<Request>) {
     let Ok(pid) = coordinator.next_pid().await else { return };
     let text = |text: &str| text.to_owned();
-    let Ok(connected) = coordinator.connect(pid, text("postgres"), text("postgres"), String::new(), text("client")) else { return };
+    let Ok(connected) = coordinator.connect(pid, text("postgres"), text("postgres"), String::new(), [text("client"), text("server")])
+    else {
+        return;
+    };
     let mut session = Session::new(Arc::clone(&coordinator), Arc::clone(&connected), settings);
     while let Some((text, mut answer)) = requests.recv().await {
         let done = tokio::select! {

@@ -5,8 +5,8 @@
 //!
 //! | file | what it binds |
 //! | --- | --- |
-//! | `query` | WITH, set operations, ORDER BY and LIMIT around them |
-//! | `select` | one SELECT: from, where, grouping, windows, distinct, order |
+//! | `query`, `limit` | WITH, set operations, ORDER BY and LIMIT around them |
+//! | `select`, `ordering` | one SELECT: from, where, grouping, windows, distinct, order |
 //! | `from_clause`, `joins` | FROM items and joins |
 //! | `outer_references` | what subqueries take from the queries around them |
 //! | `sets` | set-returning functions, in FROM and in the select list |
@@ -43,6 +43,7 @@ use datafusion::common::Column;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use functions::context::{ExprContext, ParameterTypes, SessionSettings};
 use functions::effects::has_subquery;
+use functions::error::FunctionError;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{Ident, ObjectName, Statement};
@@ -74,12 +75,14 @@ mod grouping;
 mod hypothetical;
 mod insert;
 mod joins;
+mod limit;
 mod literal;
 mod made_aggregates;
 mod made_operators;
 mod merge;
 mod missing;
 mod operators;
+mod ordering;
 mod outer_references;
 mod output_name;
 mod parts;
@@ -199,15 +202,35 @@ pub fn bind(
     })
 }
 
+/// A column that an expression by itself may name: its name, its type, and its collation if that is not the database's.
+pub type NamedColumn = (String, SqlType, Option<common::collations::Collation>);
+
 /// Binds one expression over named columns, which become `t.<i>`, and casts it to `ty` as an assignment does: defaults, checks, partition bounds.
-pub fn bind_expression(text: &str, columns: &[(String, SqlType)], ty: SqlType, settings: &SessionSettings) -> Result<TypedExpr> {
+pub fn bind_expression(text: &str, columns: &[NamedColumn], ty: SqlType, settings: &SessionSettings) -> Result<TypedExpr> {
     bind_alone(text, columns, settings, "this expression", |binder, bound| {
         Ok(resolve::assignment_cast(&binder.cx(), bound, ty, "?column?")?)
     })
 }
 
+/// Binds what EXECUTE gives for the parameter `$number`, which is of type `ty`.
+pub fn bind_parameter_value(text: &str, number: usize, ty: SqlType, settings: &SessionSettings) -> Result<TypedExpr> {
+    bind_alone(text, &[], settings, "EXECUTE parameters", |binder, bound| {
+        if has_subquery(&bound.expr) {
+            return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in EXECUTE parameter"));
+        }
+        let (from, to) = (bound.ty.plain_name(), ty.plain_name());
+        resolve::assignment_cast(&binder.cx(), bound, ty, "").map_err(|error| match error {
+            FunctionError::TypeMismatch { hint, .. } => {
+                let message = format!("parameter ${number} of type {from} cannot be coerced to the expected type {to}");
+                FunctionError::TypeMismatch { message, hint }.into()
+            }
+            other => other.into(),
+        })
+    })
+}
+
 /// Binds the condition of a CHECK constraint.
-pub fn bind_check(text: &str, columns: &[(String, SqlType)], settings: &SessionSettings) -> Result<TypedExpr> {
+pub fn bind_check(text: &str, columns: &[NamedColumn], settings: &SessionSettings) -> Result<TypedExpr> {
     let bound = bind_alone(text, columns, settings, "check constraints", |binder, bound| {
         if has_subquery(&bound.expr) {
             return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in check constraint"));
@@ -218,7 +241,7 @@ pub fn bind_check(text: &str, columns: &[(String, SqlType)], settings: &SessionS
 }
 
 /// Binds the condition of a COPY … FROM.
-pub fn bind_copy_condition(text: &str, columns: &[(String, SqlType)], settings: &SessionSettings) -> Result<TypedExpr> {
+pub fn bind_copy_condition(text: &str, columns: &[NamedColumn], settings: &SessionSettings) -> Result<TypedExpr> {
     bind_alone(text, columns, settings, "COPY FROM WHERE conditions", |binder, bound| {
         if has_subquery(&bound.expr) {
             return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in COPY FROM WHERE condition"));
@@ -252,7 +275,7 @@ impl IndexPart {
 }
 
 /// Binds an expression or the condition of an index.
-pub fn bind_index_part(text: &str, columns: &[(String, SqlType)], part: IndexPart, settings: &SessionSettings) -> Result<TypedExpr> {
+pub fn bind_index_part(text: &str, columns: &[NamedColumn], part: IndexPart, settings: &SessionSettings) -> Result<TypedExpr> {
     bind_alone(text, columns, settings, part.plural(), |binder, bound| {
         if has_subquery(&bound.expr) {
             return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot use subquery in {}", part.singular())));
@@ -278,7 +301,7 @@ pub(crate) fn bind_view(view: &Arc<ViewInfo>, catalog: &dyn CatalogView, setting
 }
 
 /// Binds the condition of a trigger, over the old and the new row.
-pub fn bind_trigger_condition(text: &str, columns: &[(String, SqlType)], settings: &SessionSettings) -> Result<TypedExpr> {
+pub fn bind_trigger_condition(text: &str, columns: &[NamedColumn], settings: &SessionSettings) -> Result<TypedExpr> {
     let tree = parse::parse_expression(text)?;
     let parameters = ParameterTypes::default();
     let binder = Binder::new(&crate::schema::NoCatalog, settings, &parameters, text);
@@ -291,7 +314,7 @@ pub fn bind_trigger_condition(text: &str, columns: &[(String, SqlType)], setting
 
 fn bind_alone(
     text: &str,
-    columns: &[(String, SqlType)],
+    columns: &[NamedColumn],
     settings: &SessionSettings,
     clause: &'static str,
     finish: impl FnOnce(&Binder<'_>, TypedExpr) -> Result<TypedExpr>,

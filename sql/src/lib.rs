@@ -72,6 +72,6 @@ pub mod view_syntax;
 
 pub use bind::row_locks::LockedRows;
 pub use bind::{
-    IndexPart, bind, bind_check, bind_copy_condition, bind_expression, bind_index_part, bind_trigger_condition, domain_conditions,
-    find_relation, ident_name, updatable_columns,
+    IndexPart, bind, bind_check, bind_copy_condition, bind_expression, bind_index_part, bind_parameter_value, bind_trigger_condition,
+    domain_conditions, find_relation, ident_name, updatable_columns,
 };

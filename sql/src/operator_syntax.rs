@@ -74,9 +74,23 @@ pub(crate) fn is_ahead(parser: &Parser<'_>) -> bool {
 
 /// Whether any operator comes next with ANY, SOME or ALL behind it.
 pub(crate) fn is_quantified_ahead(parser: &Parser<'_>) -> bool {
-    let quantifies =
-        matches!(&parser.peek_nth_token_ref(1).token, Token::Word(w) if matches!(w.keyword, Keyword::ANY | Keyword::SOME | Keyword::ALL));
-    quantifies && is_part(&parser.peek_token_ref().token)
+    let length = like_ahead(parser).map(|(_, words)| words).or(is_part(&parser.peek_token_ref().token).then_some(1));
+    length.is_some_and(|length| matches!(keyword_ahead(parser, length), Keyword::ANY | Keyword::SOME | Keyword::ALL))
+}
+
+fn keyword_ahead(parser: &Parser<'_>, n: usize) -> Keyword {
+    if let Token::Word(word) = &parser.peek_nth_token_ref(n).token { word.keyword } else { Keyword::NoKeyword }
+}
+
+/// The symbol of a LIKE or ILIKE that comes next, and how many words say it.
+fn like_ahead(parser: &Parser<'_>) -> Option<(&'static str, usize)> {
+    match (keyword_ahead(parser, 0), keyword_ahead(parser, 1)) {
+        (Keyword::LIKE, _) => Some(("~~", 1)),
+        (Keyword::ILIKE, _) => Some(("~~*", 1)),
+        (Keyword::NOT, Keyword::LIKE) => Some(("!~~", 2)),
+        (Keyword::NOT, Keyword::ILIKE) => Some(("!~~*", 2)),
+        _ => None,
+    }
 }
 
 fn is_named_ahead(parser: &Parser<'_>) -> bool {
@@ -88,6 +102,9 @@ fn is_named_ahead(parser: &Parser<'_>) -> bool {
 pub(crate) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Result<Expr, ParserError> {
     let op = if is_named_ahead(parser) {
         BinaryOperator::PGCustomBinaryOperator(named(parser)?)
+    } else if let Some((symbol, words)) = like_ahead(parser) {
+        (0..words).for_each(|_| parser.advance_token());
+        BinaryOperator::Custom(symbol.to_owned())
     } else {
         match parser.next_token().token {
             Token::Eq => BinaryOperator::Eq,

@@ -68,6 +68,11 @@ impl Visitor for Refusal {
 
     fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<Place> {
         for item in &select.projection {
+            if let SelectItem::Wildcard(options) = item
+                && options.opt_alias.is_some()
+            {
+                return ControlFlow::Break(Place::Behind(options.wildcard_token.0.span.end, 0));
+            }
             if let SelectItem::ExprWithAlias { alias, .. } = item
                 && alias.quote_style == Some('\'')
             {
@@ -81,6 +86,12 @@ impl Visitor for Refusal {
         match factor {
             TableFactor::NestedJoin { table_with_joins, .. } => joins(table_with_joins),
             TableFactor::Table { with_hints, .. } if !with_hints.is_empty() => ControlFlow::Break(Place::word("with")),
+            TableFactor::Table { name, alias, .. } => {
+                let mut names = name.0.iter().filter_map(|part| part.as_ident()).chain(alias.iter().map(|alias| &alias.name));
+                names
+                    .find(|name| name.quote_style == Some('\''))
+                    .map_or(ControlFlow::Continue(()), |name| ControlFlow::Break(Place::Word(name.to_string())))
+            }
             _ => ControlFlow::Continue(()),
         }
     }
@@ -88,6 +99,13 @@ impl Visitor for Refusal {
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Place> {
         let place = match expr {
             Expr::Function(function) => of_call(function),
+            Expr::Named { expr, .. } => Some(Place::Behind(expr.span().end, 0)),
+            Expr::Substring { shorthand: true, special: false, expr, substring_from: Some(_), .. } => {
+                Some(Place::Behind(expr.span().end, 0))
+            }
+            Expr::TypedString(typed) if matches!(typed.value.value, sqlparser::ast::Value::Number(..)) => {
+                Some(Place::At(typed.value.span.start))
+            }
             Expr::TypedString(typed) if typed.uses_odbc_syntax => Some(Place::word("{")),
             _ => None,
         };
@@ -130,7 +148,13 @@ fn of_statement(statement: &Statement) -> Option<Place> {
     let refused = |is_there: bool, word: &str| is_there.then(|| Place::word(word));
     match statement {
         Statement::Insert(insert) => of_insert(insert),
-        Statement::Update(update) => refused(update.or.is_some(), "or"),
+        Statement::Update(update) => refused(update.or.is_some(), "or")
+            .or(refused(!update.order_by.is_empty(), "order"))
+            .or(refused(update.limit.is_some(), "limit")),
+        Statement::Delete(delete) => {
+            let before_from = delete.tables.first().map(|table| Place::At(table.span().start));
+            before_from.or(refused(!delete.order_by.is_empty(), "order")).or(refused(delete.limit.is_some(), "limit"))
+        }
         Statement::Merge(merge) if merge.clauses.is_empty() => Some(Place::Behind(merge.on.span().end, 0)),
         Statement::Merge(merge) => refused(merge.output.is_some(), "returning"),
         Statement::Truncate(truncate) => refused(truncate.if_exists, "exists"),

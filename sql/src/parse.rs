@@ -39,6 +39,7 @@ use crate::search_cycle;
 use crate::spellings;
 use crate::statistics_syntax;
 use crate::subscript_targets;
+use crate::syntax_errors::furthest_error;
 pub use crate::syntax_errors::position_of;
 pub(crate) use crate::syntax_errors::{Places, at_end, char_position, near, offset_of, refusal, syntax_error};
 use crate::table_syntax;
@@ -348,15 +349,14 @@ fn parse_piece(mut tokens: Vec<TokenWithSpan>, text: Arc<str>, source: &Arc<str>
     let clause = partition_clause::take(&mut tokens, source)?;
     let dialect = PartitaDialect::of(&tokens);
     let mut parser = Parser::new(&dialect).with_recursion_limit(NESTING_MAX).with_tokens_with_locations(tokens);
-    let mut statement = table_syntax::into_table(parser.parse_statement().map_err(|e| syntax_error(e, source))?);
+    let mut statement = match parser.parse_statement() {
+        Ok(statement) if parser.peek_token_ref().token == Token::EOF => table_syntax::into_table(statement),
+        ended => return Err(furthest_error(ended.err(), parser, source)),
+    };
     search_cycle::expand(&mut statement)?;
     other_dialects::refuse(&statement, begins, source)?;
     refuse_reserved_names(&statement, source)?;
     role_syntax::refuse_reserved_owner(&statement, source)?;
-    let next = parser.peek_token();
-    if next.token != Token::EOF {
-        return Err(near(&next, source));
-    }
     Ok(parsed(Syntax::Statement(Arc::new(statement)), clause.map(Arc::new)))
 }
 

@@ -78,11 +78,12 @@ impl Reader<'_> {
                 return Err(self.malformed("Array contents must start with \"{\"."));
             }
         }
-        let mut contents = Contents::new(self.text, char::from(self.delimiter), self.nulls);
-        self.at += contents.read(&self.text[self.at..])?;
+        let braces = &self.text[self.at..];
+        let mut contents = Contents::new(braces, char::from(self.delimiter), self.nulls);
+        self.at += contents.read(braces)?;
         self.skip_space();
         if self.at < self.text.len() {
-            return Err(self.malformed("Junk after closing right brace."));
+            return Err(malformed(braces, "Junk after closing right brace."));
         }
         let found = contents.dimensions();
         if declared.is_empty() {

@@ -241,7 +241,7 @@ fn write_datum(value: &Datum, ty: SqlType, settings: &FormatSettings, out: &mut 
         Datum::Text(text) if matches!(ty.scalar, Scalar::Json | Scalar::Jsonb) => out.push_str(text),
         Datum::Bytea(row) if ty.scalar.is_row() => write_row(row, ty, ",", settings, out),
         Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) | Datum::Float4(_) | Datum::Float8(_) | Datum::Numeric(_)
-            if !matches!(ty.scalar, Scalar::Enum(_)) =>
+            if !matches!(ty.scalar, Scalar::Enum(_) | Scalar::Money) =>
         {
             let text = text_output::to_text(value, ty, settings);
             // NaN and the infinities are no JSON numbers.

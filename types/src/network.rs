@@ -154,10 +154,19 @@ impl Inet {
 
     /// `abbrev`: a cidr without its zeros at the end.
     pub fn abbreviated(self, is_cidr: bool) -> String {
-        let IpAddr::V4(v4) = self.address else { return self.text(is_cidr) };
-        if !is_cidr {
-            return self.text(false);
-        }
+        let v4 = match self.address {
+            IpAddr::V4(v4) if is_cidr => v4,
+            IpAddr::V6(v6) if is_cidr && self.mask > 0 => {
+                // The groups that the mask reaches, two at least; colons stand for zeros among them only.
+                let groups = &v6.segments()[..usize::from(self.mask.div_ceil(16)).max(2)];
+                let left_out = 8 - groups.len();
+                let filled: [u16; 8] = std::array::from_fn(|at| groups.get(at).copied().unwrap_or(1));
+                let text = Ipv6Addr::from(filled).to_string();
+                let is_cut = left_out > 0 && groups.last() != Some(&0);
+                return if is_cut { format!("{}/{}", &text[..text.len() - left_out * ":1".len()], self.mask) } else { self.text(true) };
+            }
+            _ => return self.text(is_cidr),
+        };
         let shown = usize::from(self.mask.div_ceil(8)).max(1);
         let octets: Vec<String> = v4.octets()[..shown].iter().map(ToString::to_string).collect();
         format!("{}/{}", octets.join("."), self.mask)

@@ -33,7 +33,7 @@ pub fn pretty(size: i64) -> String {
 
 /// `pg_size_pretty(numeric)`.
 pub fn pretty_numeric(size: &Numeric) -> String {
-    let Numeric::Finite(size) = size else { return format!("{size} bytes") };
+    let Numeric::Finite(size) = size else { return format!("{size} {}", UNITS[UNITS.len() - 1]) };
     let mut size = size.clone();
     let mut unit = 0;
     let mut halves = false;

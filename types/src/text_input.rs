@@ -105,10 +105,12 @@ pub fn parse_bool(text: &str) -> Result<bool, ValueError> {
 pub fn parse_integer<T: TryFrom<i64>>(text: &str, type_name: &str) -> Result<T, ValueError> {
     let digits = trim(text);
     let unsigned = digits.strip_prefix(['+', '-']).unwrap_or(digits);
-    if unsigned.is_empty() || !unsigned.bytes().all(|b| b.is_ascii_digit()) {
+    let junk = unsigned.trim_start_matches(|c: char| c.is_ascii_digit());
+    let value = digits[..digits.len() - junk.len()].parse::<i64>().ok().and_then(|v| T::try_from(v).ok());
+    // Too many digits are told of before what follows them.
+    if junk == unsigned || !junk.is_empty() && value.is_some() {
         return Err(ValueError::syntax(type_name, text));
     }
-    let value = digits.parse::<i64>().ok().and_then(|v| T::try_from(v).ok());
     value.ok_or_else(|| {
         ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("value \"{text}\" is out of range for type {type_name}"))
     })

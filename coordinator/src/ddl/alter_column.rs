@@ -191,7 +191,7 @@ fn keys_of_column(state: &CatalogState, table: &Table, attnum: i16) -> Vec<(Oid,
 
 /// SQL for the value in the new type.
 fn new_value(around: &Surroundings, table: &Table, column: &Column, ty: SqlType, using: Option<&Expr>) -> Result<String, Report> {
-    let columns: Vec<(String, SqlType)> = table.visible_columns().map(|c| (c.name.clone(), c.ty)).collect();
+    let columns: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
     let name = &column.name;
     if let Some(using) = using {
         let text = stored_expression::stored_text(using, around)?;
@@ -232,7 +232,7 @@ pub(super) fn views_on(around: &Surroundings, table: &Table, attnum: i16) -> Vec
 /// The places in the visible columns that an expression names.
 fn names_of(text: &str, table: &Table, ty: SqlType, around: &Surroundings) -> Vec<i16> {
     let visible: Vec<&Column> = table.visible_columns().collect();
-    let columns: Vec<(String, SqlType)> = visible.iter().map(|c| (c.name.clone(), c.ty)).collect();
+    let columns: Vec<_> = visible.iter().map(|c| c.named()).collect();
     let Ok(bound) = sql::bind_expression(text, &columns, ty, &around.settings.for_definition()) else { return Vec::new() };
     let place = |name: &str| name.parse().ok().and_then(|at: usize| visible.get(at).map(|c| c.attnum));
     bound.expr.column_refs().into_iter().filter_map(|c| place(&c.name)).collect()

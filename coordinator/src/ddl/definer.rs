@@ -238,14 +238,14 @@ impl<'a> Definer<'a> {
     /// A CHECK constraint over the table's columns.
     pub(super) fn check(&mut self, table: &Table, draft: CheckDraft) -> Result<Check, Report> {
         let CheckDraft { name, expression, no_inherit, not_valid, inheritance } = draft;
-        let columns: Vec<(String, SqlType)> = table.visible_columns().map(|c| (c.name.clone(), c.ty)).collect();
+        let columns: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
         sql::bind_check(&expression, &columns, self.settings).map_err(|e| e.report())?;
         let meaning = |text: &str, settings: &SessionSettings| sql::bind_check(text, &columns, settings).ok().map(|bound| bound.expr);
         let expression = pinned_text(&expression, self.settings, meaning)?;
         // A check of one column has the column in its name.
         let named = stored_expression::column_names(&expression)?;
         let used: Vec<&str> =
-            columns.iter().map(|(name, _)| name.as_str()).filter(|name| named.iter().any(|named| named == name)).collect();
+            columns.iter().map(|(name, ..)| name.as_str()).filter(|name| named.iter().any(|named| named == name)).collect();
         let only = if used.len() == 1 { used } else { Vec::new() };
         let is_taken = |name: &String| self.taken.contains(name) || super::foreign_key::constraint_names(table).any(|taken| taken == name);
         if let Some(name) = name.as_ref().filter(|name| is_taken(name)) {

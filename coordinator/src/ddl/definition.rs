@@ -95,7 +95,7 @@ impl TableDraft {
             None => named_type(&tree.data_type, &around.settings).map_err(|e| e.report())?,
         };
         let ty = named.ty;
-        if ty.scalar == Scalar::Record {
+        if matches!(ty.scalar, Scalar::Record | Scalar::Void | Scalar::Unknown) {
             let message = format!("column \"{name}\" has pseudo-type {}", ty.plain_name());
             return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
@@ -289,7 +289,7 @@ fn refuse_subquery(expr: &datafusion::logical_expr::Expr, place: &str) -> Result
 /// Checks the generation expressions of a table's new columns, and brings them into the form that the catalog keeps.
 pub(super) fn check_generated(columns: &mut [Column], is_new: impl Fn(&Column) -> bool, settings: &SessionSettings) -> Result<(), Report> {
     let visible: Vec<Column> = columns.iter().filter(|c| !c.dropped && !c.hidden).cloned().collect();
-    let names: Vec<(String, SqlType)> = visible.iter().map(|c| (c.name.clone(), c.ty)).collect();
+    let names: Vec<_> = visible.iter().map(|c| c.named()).collect();
     for column in columns.iter_mut().filter(|c| !c.dropped && !c.hidden && c.generated == Some(Generated::Stored) && is_new(c)) {
         let text = column.default.as_deref().unwrap_or("NULL");
         let bound = sql::bind_expression(text, &names, column.ty, settings).map_err(|e| generation_error(e.report(), column))?;

@@ -88,7 +88,7 @@ fn base_type(name: &DataType, around: &Surroundings) -> Result<NamedType, Report
         false => Some(named_type(name, &around.settings).map_err(|e| e.report())?),
     };
     named
-        .filter(|named| !matches!(named.ty.scalar, Scalar::Record | Scalar::Void))
+        .filter(|named| !matches!(named.ty.scalar, Scalar::Record | Scalar::Void | Scalar::Unknown))
         .ok_or_else(|| Report::new(SqlState::DATATYPE_MISMATCH, format!("\"{shown}\" is not a valid base type for a domain")))
 }
 
@@ -112,8 +112,9 @@ fn add_check(
     });
     let expression = condition.to_string();
     // Its places are not those of the statement.
-    sql::bind_check(&expression, &[(VALUE.to_owned(), domain.base)], settings).map_err(|e| Report { position: None, ..e.report() })?;
-    let value = [(VALUE.to_owned(), domain.base)];
+    sql::bind_check(&expression, &[(VALUE.to_owned(), domain.base, None)], settings)
+        .map_err(|e| Report { position: None, ..e.report() })?;
+    let value = [(VALUE.to_owned(), domain.base, None)];
     let meaning = |text: &str, settings: &SessionSettings| sql::bind_check(text, &value, settings).ok().map(|bound| bound.expr);
     let expression = pinned_text(&expression, settings, meaning)?;
     let is_taken = |name: &str| domain.checks.iter().any(|check| check.name == name);

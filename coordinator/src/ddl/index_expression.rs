@@ -3,7 +3,6 @@
 use catalog::objects::{Column, Index, IndexColumn, IndexScope, IndexState, Maintenance, RowComputation, Table};
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
-use common::types::SqlType;
 use functions::context::SessionSettings;
 use query::row_expression::is_volatile;
 use query::stored_expression;
@@ -129,7 +128,7 @@ fn free_name(name: String, taken: &[String]) -> String {
 fn computation(text: &str, columns: &[Column], part: IndexPart, settings: &SessionSettings) -> Result<RowComputation, Report> {
     // What has no name cannot be named.
     let name = |column: &Column| if column.dropped || column.hidden { format!("\u{1}{}", column.attnum) } else { column.name.clone() };
-    let stored: Vec<(String, SqlType)> = columns.iter().map(|column| (name(column), column.ty)).collect();
+    let stored: Vec<_> = columns.iter().map(|column| (name(column), column.ty, column.collation)).collect();
     let bound = sql::bind_index_part(text, &stored, part, settings).map_err(|e| e.report())?;
     if is_volatile(&bound.expr)? {
         let message = format!("functions in {} must be marked IMMUTABLE", part.singular());

@@ -111,7 +111,7 @@ struct Owner {
 impl Owner {
     /// The condition of a trigger as the catalog keeps it.
     fn stored_condition(&self, condition: &Expr, settings: &SessionSettings) -> Result<String, Report> {
-        let columns: Vec<(String, SqlType)> = self.columns.iter().map(|(name, _, ty)| (name.clone(), *ty)).collect();
+        let columns: Vec<_> = self.columns.iter().map(|(name, _, ty)| (name.clone(), *ty, None)).collect();
         if let Err(error) = sql::bind_trigger_condition(&condition.to_string(), &columns, settings).map_err(|error| error.report())
             && error.sqlstate == SqlState::UNDEFINED_COLUMN
         {

@@ -168,8 +168,8 @@ fn condition(
     settings: &SessionSettings,
     lookup: Arc<dyn CatalogLookup>,
 ) -> Result<RowExpression, Report> {
-    let columns: Vec<(String, SqlType)> = table.relation.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
-    let types: Vec<SqlType> = columns.iter().map(|(_, ty)| *ty).collect();
+    let columns: Vec<_> = table.relation.columns.iter().map(|column| (column.name.clone(), column.ty, column.collation)).collect();
+    let types: Vec<SqlType> = columns.iter().map(|(_, ty, _)| *ty).collect();
     let bound = sql::bind_copy_condition(&wanted.text, &columns, settings).map_err(|error| {
         let report = error.report();
         Report { position: report.position.map(|at| at + wanted.position - 1), ..report }

@@ -112,6 +112,9 @@ fn other_object(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Opt
         "pg_get_partition_constraintdef" => of_table(&|table| partition_constraint::definition(system, table)),
         "pg_identify_object" => identities::identify(system, args),
         "pg_get_object_address" => identities::address(system, args),
+        "inet_client_addr" | "inet_client_port" | "inet_server_addr" | "inet_server_port" => {
+            Ok(server::address(system, name).unwrap_or(Datum::Null))
+        }
         "pg_get_keywords" => Ok(server::keywords()),
         "current_query" => Ok(text(system.query())),
         // Nothing is counted that could be set back.

@@ -55,7 +55,7 @@ pub struct SystemContext {
     /// Whether the open transaction has written rows.
     pub(super) has_written: bool,
     /// The session as others see it; none in a test.
-    connected: Option<Arc<ConnectedSession>>,
+    pub(super) connected: Option<Arc<ConnectedSession>>,
     pub(super) cursors: Arc<Cursors>,
     pub(super) prepared: PreparedStatements,
     /// What was asked of the workers before the statement's plan, for functions such as `pg_relation_size`.

@@ -89,9 +89,9 @@ impl Connection {
         }
     }
 
-    /// Where the client is, as text.
-    pub(super) fn peer(&self) -> String {
-        self.stream.peer_addr().map(|a| a.to_string()).unwrap_or_default()
+    /// The addresses of the client and of the server, as texts.
+    pub(super) fn ends(&self) -> [String; 2] {
+        [self.stream.peer_addr(), self.stream.local_addr()].map(|end| end.map(|address| address.to_string()).unwrap_or_default())
     }
 
     /// The next message; `None` when the client has closed the connection. What is due is flushed before it waits. May be dropped and called again.

@@ -88,7 +88,7 @@ async fn admit(coordinator: &Arc<Coordinator>, connection: &mut Connection, vers
     let settings = settings(coordinator, &role, &database, &parameters).map_err(fatal)?;
     let application = settings.show("application_name").unwrap_or_default();
     let pid = coordinator.next_pid().await.map_err(fatal)?;
-    let connected = coordinator.connect(pid, user, database, application, connection.peer()).map_err(fatal)?;
+    let connected = coordinator.connect(pid, user, database, application, connection.ends()).map_err(fatal)?;
     let session = Session::new(Arc::clone(coordinator), connected, settings);
     welcome(connection, &session);
     Ok(session)

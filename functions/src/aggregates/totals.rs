@@ -1,6 +1,6 @@
 //! `sum` and `avg`.
 //!
-//! Sums of integers and of decimals of up to 28 digits are kept in 128 bits, of longer decimals in 256, of floats as doubles; they are
+//! Sums of integers and of decimals of up to 28 digits are kept in 128 bits, of longer decimals in 256, of floats in the result's type; they are
 //! exact where the input is. Numerics in byte form and intervals go through [`TotalState`], one row at a time; so does whatever has
 //! DISTINCT.
 
@@ -70,6 +70,7 @@ impl TotalPlan {
             DataType::Int16 | DataType::Int32 | DataType::Int64 => DataType::Decimal128(DECIMAL128_DIGITS, 0),
             DataType::Decimal128(precision, scale) if *precision <= NARROW_DIGITS => DataType::Decimal128(DECIMAL128_DIGITS, *scale),
             DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => DataType::Decimal256(DECIMAL256_DIGITS, *scale),
+            DataType::Float32 if goal == Goal::Sum => DataType::Float32,
             DataType::Float32 | DataType::Float64 => DataType::Float64,
             _ => return None,
         };
@@ -82,13 +83,14 @@ impl TotalPlan {
 
     /// Whether a value that was added can be taken away again without a trace.
     pub(crate) fn is_exact(&self) -> bool {
-        self.sum != DataType::Float64
+        !self.sum.is_floating()
     }
 
     pub(crate) fn accumulator(self) -> Box<dyn Accumulator> {
         match self.sum {
             DataType::Decimal128(..) => Box::new(TotalAccumulator::<i128>::new(self)),
             DataType::Decimal256(..) => Box::new(TotalAccumulator::<arrow::datatypes::i256>::new(self)),
+            DataType::Float32 => Box::new(TotalAccumulator::<f32>::new(self)),
             _ => Box::new(TotalAccumulator::<f64>::new(self)),
         }
     }
@@ -97,6 +99,7 @@ impl TotalPlan {
         match self.sum {
             DataType::Decimal128(..) => Box::new(TotalGroups::<i128>::new(self)),
             DataType::Decimal256(..) => Box::new(TotalGroups::<arrow::datatypes::i256>::new(self)),
+            DataType::Float32 => Box::new(TotalGroups::<f32>::new(self)),
             _ => Box::new(TotalGroups::<f64>::new(self)),
         }
     }

@@ -180,6 +180,7 @@ fn number_cast(value: &Datum, from: SqlType, to: SqlType) -> Result<Option<Datum
     Ok(Some(match value {
         Datum::Int2(v) => return integer_to(i64::from(*v), to),
         Datum::Int4(v) => return integer_to(i64::from(*v), to),
+        Datum::Int8(v) if *v < 0 && paths::is_object(to) => return Err(ValueError::out_of_range("OID")),
         Datum::Int8(v) => return integer_to(*v, to),
         // The same bits, as in PostgreSQL.
         Datum::Oid(v) if to == Scalar::Int4 => Datum::Int4(v.cast_signed()),

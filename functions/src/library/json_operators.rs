@@ -88,7 +88,9 @@ fn changes() -> Vec<Definition> {
     all(&mut out, &["||", "jsonb_concat"], "(jsonb,jsonb) jsonb", |a| json::concat(a.text(0)?, a.text(1)?).map(Datum::Text));
     all(&mut out, &["-", "jsonb_delete"], "(jsonb,text) jsonb", |a| json::delete_key(a.text(0)?, a.text(1)?).map(Datum::Text));
     all(&mut out, &["-", "jsonb_delete"], "(jsonb,int4) jsonb", |a| json::delete_index(a.text(0)?, a.int4(1)?).map(Datum::Text));
-    all(&mut out, &["-", "jsonb_delete"], "(jsonb,text[]) jsonb", |a| json::delete_keys(a.text(0)?, &keys(a)?).map(Datum::Text));
+    all(&mut out, &["-", "jsonb_delete"], "(jsonb,text[]) jsonb", |a| {
+        flat_path(a).and_then(|_| json::delete_keys(a.text(0)?, &keys(a)?)).map(Datum::Text)
+    });
     all(&mut out, &["#-", "jsonb_delete_path"], "(jsonb,text[]) jsonb", |a| json::delete_path(a.text(0)?, &flat_path(a)?).map(Datum::Text));
     out.extend([
         row("jsonb_set(jsonb,text[],jsonb) jsonb", |a| set(a, true)),

@@ -11,11 +11,7 @@ use crate::definition::{Args, Definition, RowFn, fail, row, text};
 type Value = Result<Datum, ValueError>;
 
 pub(crate) fn definitions() -> Vec<Definition> {
-    let mut out = [inclusion(), parts(), arithmetic(), hardware()].into_iter().flatten().collect::<Vec<_>>();
-    for name in ["inet_client_addr", "inet_server_addr"] {
-        out.push(row(&format!("{name}() inet"), |_| Ok(Datum::Null)).stable());
-    }
-    out
+    [inclusion(), parts(), arithmetic(), hardware()].into_iter().flatten().collect()
 }
 
 fn inet(args: &Args<'_>, index: usize) -> Result<Inet, ValueError> {

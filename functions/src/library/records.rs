@@ -118,19 +118,18 @@ fn field_of(row: Expr, at: usize, ty: SqlType) -> TypedExpr {
 /// `(row).name`; `None` when the row's type has no such column, or none is known.
 pub fn row_field(row: &TypedExpr, name: &str) -> Option<TypedExpr> {
     let (at, attribute) = row.ty.row_definition()?.named(name)?;
-    if let Some(mut entries) = row_entries(row)
-        && at < entries.len()
-        && entries[at].ty == attribute.ty
-    {
-        return Some(entries.swap_remove(at));
-    }
-    Some(field_of(row.expr.clone(), at, attribute.ty))
+    Some(field_at(row, at, attribute.ty))
+}
+
+fn field_at(row: &TypedExpr, at: usize, ty: SqlType) -> TypedExpr {
+    let entry = row_entries(row).and_then(|entries| entries.into_iter().nth(at));
+    entry.filter(|entry| entry.ty == ty).unwrap_or_else(|| field_of(row.expr.clone(), at, ty))
 }
 
 /// All columns of a row with their names.
 pub fn row_fields(row: &TypedExpr) -> Option<Vec<(String, TypedExpr)>> {
     let definition = row.ty.row_definition()?;
-    Some(definition.visible().filter_map(|(_, a)| Some((a.name.clone(), row_field(row, &a.name)?))).collect())
+    Some(definition.visible().map(|(at, a)| (a.name.clone(), field_at(row, at, a.ty))).collect())
 }
 
 /// The row with one column changed; the value has the column's type.

@@ -59,9 +59,8 @@ pub(crate) fn definitions() -> Vec<Definition> {
     for name in ["current_database", "current_catalog"] {
         out.push(row(&format!("{name}() name"), |a| text(a.settings().database.as_ref())).stable());
     }
-    // The addresses of the connection are not known to expressions; PostgreSQL answers NULL for a local connection.
-    for signature in ["inet_client_addr() text", "inet_client_port() int4", "inet_server_addr() text", "inet_server_port() int4"] {
-        out.push(row(signature, |_| Ok(Datum::Null)).nullable().stable());
+    for signature in ["inet_client_addr() inet", "inet_client_port() int4", "inet_server_addr() inet", "inet_server_port() int4"] {
+        out.push(row(signature, ask_catalog).stable());
     }
     out
 }

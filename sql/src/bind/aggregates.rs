@@ -160,18 +160,27 @@ fn collector<'e>(env: &Environment<'e>, what: &str) -> Result<&'e Collected> {
     })
 }
 
+/// The place of a call among those of one operator, to which it is added if it is new. DataFusion names a result by its expression without casts, brackets
+/// and subqueries: where that name is taken, it gets another.
+pub(super) fn place_among(call: Expr, calls: &mut Vec<Expr>) -> usize {
+    let is_it = |known: &Expr| if let Expr::Alias(named) = known { *named.expr == call } else { *known == call };
+    calls.iter().position(is_it).unwrap_or_else(|| {
+        let column = result_column(&call);
+        let is_taken = calls.iter().any(|known| result_column(known) == column);
+        calls.push(if is_taken { call.alias(super::plan_name(&column.name, &calls.len().to_string())) } else { call });
+        calls.len() - 1
+    })
+}
+
 /// Moves the aggregates of an expression to the list; columns stand for them.
 pub(crate) fn take_aggregates(expr: Expr, list: &std::cell::RefCell<Vec<Expr>>) -> Result<Expr> {
     let taken = expr.transform_down(|e| {
         if !matches!(e, Expr::AggregateFunction(_)) {
             return Ok(Transformed::no(e));
         }
-        let column = Expr::Column(result_column(&e));
         let mut list = list.borrow_mut();
-        if !list.contains(&e) {
-            list.push(e);
-        }
-        Ok(Transformed::new(column, true, TreeNodeRecursion::Jump))
+        let at = place_among(e, &mut list);
+        Ok(Transformed::new(Expr::Column(result_column(&list[at])), true, TreeNodeRecursion::Jump))
     })?;
     Ok(taken.data)
 }

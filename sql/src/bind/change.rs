@@ -65,9 +65,6 @@ impl Target {
 
 impl Binder<'_> {
     pub(crate) fn update(&self, update: &Update, ctes: Option<&Ctes<'_>>) -> Result<BoundUpdate> {
-        if !update.order_by.is_empty() || update.limit.is_some() {
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"LIMIT\""));
-        }
         let from = match &update.from {
             None => &[][..],
             Some(UpdateTableFromKind::AfterSet(items)) => items.as_slice(),
@@ -108,9 +105,6 @@ impl Binder<'_> {
     }
 
     pub(crate) fn delete(&self, delete: &Delete, ctes: Option<&Ctes<'_>>) -> Result<BoundDelete> {
-        if !delete.order_by.is_empty() || delete.limit.is_some() || !delete.tables.is_empty() {
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error in DELETE"));
-        }
         let (FromTable::WithFromKeyword(items) | FromTable::WithoutKeyword(items)) = &delete.from;
         let [table] = items.as_slice() else {
             return Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \",\""));
@@ -219,6 +213,7 @@ impl Binder<'_> {
         let mut others: Vec<ScopeTable> = scope.tables[1..].iter().flat_map(apart).collect();
         let is_joined = !others.is_empty();
         let mut shown = row_scope("t", &scope.tables[0].name, info);
+        shown.tables[0].row_type = Some(self.row_type(info));
         for table in &mut shown.tables {
             table.schema.clone_from(&scope.tables[0].schema);
         }

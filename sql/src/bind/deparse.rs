@@ -83,7 +83,8 @@ impl Deparser<'_> {
         let binder = Binder::new(self.view, self.settings, &parameters, text);
         let mut scope = Scope::default();
         for (name, columns) in rows {
-            let row = Scope::of_row(if name.is_empty() { "t" } else { name }, columns).tables;
+            let named: Vec<_> = columns.iter().map(|(name, ty)| (name.clone(), *ty, None)).collect();
+            let row = Scope::of_row(if name.is_empty() { "t" } else { name }, &named).tables;
             scope.tables.extend(row.into_iter().map(|table| ScopeTable { name: (*name).to_owned(), ..table }));
         }
         let items = rows.iter().map(|(name, columns)| {

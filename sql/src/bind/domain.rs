@@ -67,7 +67,7 @@ fn of_domain(ty: &UserType, settings: &SessionSettings) -> Result<Option<Conditi
         let mut sorted: Vec<_> = domain.checks.iter().collect();
         sorted.sort_by(|a, b| a.name.cmp(&b.name));
         for check in sorted {
-            let condition = super::bind_check(&check.expression, &[(VALUE.to_owned(), base)], &reader)?;
+            let condition = super::bind_check(&check.expression, &[(VALUE.to_owned(), base, None)], &reader)?;
             checks.push(Check::new(&check.name, &check.expression, condition.expr));
         }
     }

@@ -82,7 +82,7 @@ impl Binder<'_> {
         match op {
             SetOperator::Union => {
                 let names = left.columns.clone();
-                let both = self.renamed(union(left.plan, right.plan, all)?, names)?;
+                let both = self.renamed(union(left.plan, [right.plan], all)?, names)?;
                 if all { Ok(both) } else { self.distinct(both) }
             }
             SetOperator::Intersect => self.matched(left, right, JoinType::LeftSemi, all),
@@ -109,11 +109,11 @@ impl Binder<'_> {
             return Ok(relation);
         }
         let value = TypedExpr::new(datafusion::logical_expr::lit(true), common::types::Scalar::Bool);
-        self.project(relation.plan, vec![Output { name: String::new(), value, origin: None }])
+        self.only_column(relation.plan, value)
     }
 
     /// The rows with their keys behind them; when `numbered`, the number among its equals belongs to a row's key.
-    fn with_keys(&self, relation: Relation, numbered: bool) -> Result<(LogicalPlan, Vec<Column>)> {
+    pub(super) fn with_keys(&self, relation: Relation, numbered: bool) -> Result<(LogicalPlan, Vec<Column>)> {
         let keys = self.row_keys(&relation)?;
         let width = relation.columns.len();
         let relation = match numbered {
@@ -153,15 +153,16 @@ impl Binder<'_> {
 
 /// The branches' columns have the same names: when DataFusion finds that one branch is empty, it takes the other for the whole. A chain of unions becomes a
 /// single one: thousands of them are as deep as two.
-fn union(left: LogicalPlan, right: LogicalPlan, all: bool) -> Result<LogicalPlan> {
-    let names = left.schema().fields().iter().map(|field| field.name().clone());
-    let renamed = right.schema().columns().into_iter().zip(names).map(|(column, name)| Expr::Column(column).alias(name)).collect();
-    let right = LogicalPlan::Projection(Projection::try_new(renamed, Arc::new(right))?);
+pub(super) fn union(left: LogicalPlan, others: impl IntoIterator<Item = LogicalPlan>, all: bool) -> Result<LogicalPlan> {
     let mut branches = match union_below(&left, all) {
         Some(union) => union.inputs.clone(),
         None => vec![Arc::new(left)],
     };
-    branches.push(Arc::new(right));
+    for other in others {
+        let names = branches[0].schema().fields().iter().map(|field| field.name());
+        let renamed = other.schema().columns().into_iter().zip(names).map(|(column, name)| Expr::Column(column).alias(name)).collect();
+        branches.push(Arc::new(LogicalPlan::Projection(Projection::try_new(renamed, Arc::new(other))?)));
+    }
     Ok(LogicalPlan::Union(Union::try_new_with_loose_types(branches)?))
 }
 

@@ -112,11 +112,11 @@ impl Binder<'_> {
             Tree::IsNotUnknown(inner) => self.truth(inner, Expr::IsNotUnknown, "IS NOT UNKNOWN", env),
             Tree::IsDistinctFrom(left, right) => self.is_distinct(left, right, false, env),
             Tree::IsNotDistinctFrom(left, right) => self.is_distinct(left, right, true, env),
-            Tree::Like { negated, any, expr, pattern, escape_char } => {
-                self.like(if *negated { "!~~" } else { "~~" }, (expr, *any), pattern, escape_char.as_deref(), env)
+            Tree::Like { negated, expr, pattern, escape_char, .. } => {
+                self.like(if *negated { "!~~" } else { "~~" }, expr, pattern, escape_char.as_deref(), env)
             }
-            Tree::ILike { negated, any, expr, pattern, escape_char } => {
-                self.like(if *negated { "!~~*" } else { "~~*" }, (expr, *any), pattern, escape_char.as_deref(), env)
+            Tree::ILike { negated, expr, pattern, escape_char, .. } => {
+                self.like(if *negated { "!~~*" } else { "~~*" }, expr, pattern, escape_char.as_deref(), env)
             }
             Tree::SimilarTo { negated, expr, pattern, escape_char } => self.similar(expr, pattern, escape_char.as_deref(), *negated, env),
             Tree::AnyOp { left, compare_op, right, .. } => self.any_all(left, &OperatorName::of_binary(compare_op), right, false, env),
@@ -246,7 +246,7 @@ impl Binder<'_> {
         let collation = common_collation(&cast)?;
         let otherwise = if otherwise.is_some() { cast.pop() } else { None };
         // What answers something else each time is computed once, and looked up among the values.
-        let mut once = None;
+        let mut once = functions::effects::case_operand(&whens);
         if operand.is_some_and(|value| value.expr.is_volatile()) {
             let keys = resolve::unify(&cx, compared, "CASE")?.0.into_iter().map(|value| Ok(resolve::group_key_expr(&cx, value)?.expr));
             whens = keys.collect::<Result<_>>()?;
@@ -420,7 +420,7 @@ impl Binder<'_> {
         while let Some(enclosing) = outer {
             if let Some(column) = look(enclosing.scope)? {
                 self.note_read(&column);
-                let reference = super::outer_references::outer_reference(&column);
+                let reference = super::outer_references::outer_reference(&column, enclosing.scope);
                 return Ok(Some(TypedExpr { expr: reference, ..column.value }));
             }
             outer = enclosing.outer;

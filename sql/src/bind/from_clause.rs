@@ -109,10 +109,28 @@ impl Binder<'_> {
     }
 
     fn aliased(&self, relation: Relation, alias: &TableAlias) -> Result<Source> {
-        let relation = self.settled(relation)?;
+        let relation = Self::with_effects(self.settled(relation)?)?;
         let mut table = ScopeTable { name: folded(&alias.name), columns: scope_columns(&relation)?, ..ScopeTable::default() };
         rename_scope(&mut table, alias)?;
         Ok(Source { plan: relation.plan, scope: Scope { tables: vec![table] } })
+    }
+
+    /// The volatile columns of a subquery are computed whether somebody reads them or not: a condition that always holds does.
+    fn with_effects(relation: Relation) -> Result<Relation> {
+        fn is_volatile(plan: &LogicalPlan, column: &Column) -> bool {
+            match plan {
+                LogicalPlan::Projection(projection) => projection.schema.maybe_index_of_column(column).is_some_and(|at| {
+                    let value = &projection.expr[at];
+                    value.is_volatile() || value.column_refs().iter().any(|below| is_volatile(&projection.input, below))
+                }),
+                LogicalPlan::Limit(_) | LogicalPlan::Sort(_) => is_volatile(plan.inputs()[0], column),
+                _ => false,
+            }
+        }
+        let columns = relation.columns.iter().filter_map(|column| column.value.expr.try_as_col());
+        let read = |column: &Column| Expr::Column(column.clone()).is_null().is_not_null();
+        let all = datafusion::logical_expr::utils::conjunction(columns.filter(|column| is_volatile(&relation.plan, column)).map(read));
+        Ok(Relation { plan: all.into_iter().try_fold(relation.plan, super::relation::filter)?, columns: relation.columns })
     }
 
     /// Unknown literals among the output columns become text, as PostgreSQL makes them in subqueries.
@@ -138,7 +156,7 @@ impl Binder<'_> {
             && let Some(ident) = part.as_ident()
             && let Some((cte, seen)) = ctes.find(&folded(ident))
         {
-            let relation = self.settled(self.cte_relation(&cte, &seen)?)?;
+            let relation = Self::with_effects(self.settled(self.cte_relation(&cte, &seen)?)?)?;
             let mut table = ScopeTable { name: folded(ident), columns: scope_columns(&relation)?, ..ScopeTable::default() };
             if let Some(alias) = alias {
                 table.name = folded(&alias.name);
@@ -321,6 +339,7 @@ impl Binder<'_> {
             name: info.name.clone(),
             columns: columns.collect(),
             joined: Vec::new(),
+            beneath: vec![(Column::new(Some(alias.clone()), ROW_KEY), arrow::datatypes::DataType::Binary)],
             system: table_oid.into_iter().collect(),
             primary_key: primary.iter().filter_map(place).collect(),
             row: (info.kind == RelationKind::Table).then_some(ScopeRow {

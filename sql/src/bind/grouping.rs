@@ -34,6 +34,8 @@ struct Key {
     /// The form by which values are compared; when it is another one, `shown` gives a value of the group.
     compared: Expr,
     shown: Option<Expr>,
+    /// What is computed before the aggregation, where `compared` is a column that is made for it.
+    computed: Option<Expr>,
 }
 
 /// GROUP BY.
@@ -58,7 +60,7 @@ impl Grouping {
     /// The keys over the results of set-returning functions.
     pub(crate) fn with_sets(&mut self, results: &[Expr]) -> Result<()> {
         for key in &mut self.keys {
-            for expr in [Some(&mut key.value), Some(&mut key.compared), key.shown.as_mut()].into_iter().flatten() {
+            for expr in [Some(&mut key.value), Some(&mut key.compared), key.shown.as_mut(), key.computed.as_mut()].into_iter().flatten() {
                 *expr = replace_placeholders(std::mem::take(expr), SET, results)?;
             }
         }
@@ -77,7 +79,12 @@ impl Grouping {
     }
 
     /// The aggregation on a plan.
-    pub(crate) fn plan(&self, input: LogicalPlan, mut aggregates: Vec<Expr>) -> Result<LogicalPlan> {
+    pub(crate) fn plan(&self, mut input: LogicalPlan, mut aggregates: Vec<Expr>) -> Result<LogicalPlan> {
+        for key in &self.keys {
+            if let Some(computed) = &key.computed {
+                input = super::relation::with_column(input, result_column(&key.compared), computed.clone())?;
+            }
+        }
         let compared = |at: &usize| self.keys[*at].compared.clone();
         let group: Vec<Expr> = match &self.sets {
             None => self.keys.iter().map(|k| k.compared.clone()).collect(),
@@ -88,13 +95,14 @@ impl Grouping {
         };
         for aggregate in &mut aggregates {
             let name = aggregate.schema_name().to_string();
-            if let Expr::AggregateFunction(call) = aggregate
+            let mut bare = aggregate.clone().unalias();
+            if let Expr::AggregateFunction(call) = &mut bare
                 && call.func.name() == "grouping"
             {
                 let args = self.grouping_arguments(&call.params.args)?;
                 if args != call.params.args {
                     call.params.args = args;
-                    *aggregate = aggregate.clone().alias(name);
+                    *aggregate = bare.alias(name);
                 }
             }
         }
@@ -276,8 +284,14 @@ impl Binder<'_> {
         let original = value.expr.clone();
         let value = resolve::settle_unknown(&cx, value)?;
         let compared = resolve::group_key_expr(&cx, value.clone())?;
-        let shown = (compared.expr != value.expr).then(|| first_value(value.expr, Vec::new()));
-        grouping.keys.push(Key { value: original, compared: compared.expr, shown });
+        let name = super::plan_name("", &self.unique("k"));
+        let shown = (compared.expr != value.expr).then(|| first_value(value.expr, Vec::new()).alias(format!("first{name}")));
+        // The name that DataFusion makes of an expression may be another's too.
+        let (compared, computed) = match compared.expr {
+            column @ Expr::Column(_) => (column, None),
+            computed => (Expr::Column(Column::from_name(format!("key{name}"))), Some(computed)),
+        };
+        grouping.keys.push(Key { value: original, compared, shown, computed });
         Ok(grouping.keys.len() - 1)
     }
 
@@ -342,9 +356,10 @@ impl Binder<'_> {
             let Some(found) = table.columns.iter().find(|c| c.value.expr == *column) else { continue };
             let is_key = |at: &usize| grouping.keys.iter().any(|k| k.value == table.columns[*at].value.expr);
             if grouping.sets.is_none() && !table.primary_key.is_empty() && table.primary_key.iter().all(is_key) {
-                // Its type need not have an equality: all rows of a group have the very same value.
-                grouping.keys.push(Key { value: column.clone(), compared: column.clone(), shown: None });
-                return Ok(column.clone());
+                // Its type need not have an equality: all rows of a group have the very same bytes.
+                let ty = if resolve::check_equality(found.value.ty).is_ok() { found.value.ty } else { common::types::Scalar::Bytea.into() };
+                let at = self.add_key(TypedExpr { ty, ..found.value.clone() }, grouping)?;
+                return Ok(grouping.keys[at].result());
             }
             let name = if table.name.is_empty() { found.name.clone() } else { format!("{}.{}", table.name, found.name) };
             let message = if in_subquery {

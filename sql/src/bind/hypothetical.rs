@@ -25,7 +25,10 @@ impl Binder<'_> {
         };
         let keys = &function.within_group;
         if arguments.len() != keys.len() {
-            let message = format!("function {name} does not exist");
+            let mut values = self.function_arguments(arguments, env)?;
+            values.extend(self.sort_keys(keys, env)?.iter().map(functions::resolve::SortKey::value));
+            let types: Vec<String> = values.iter().map(|value| value.ty.plain_name()).collect();
+            let message = format!("function {name}({}) does not exist", types.join(", "));
             let report = common::error::Report::new(SqlState::UNDEFINED_FUNCTION, message);
             return Err(report
                 .with_hint(format!(
@@ -63,13 +66,10 @@ impl Binder<'_> {
             ("cume_dist", _) => {
                 format!("({} + 1)::float8 / ({} + 1)", counted(&format!("({before} OR {same})")), counted("true"))
             }
-            (_, [item]) => {
-                let key = parts.named(&item.expr);
-                let distinct = counted(&before).replacen("count(*)", &format!("count(DISTINCT {key})"), 1);
-                let nulls = counted(&format!("({before} AND ({key}) IS NULL)"));
-                format!("{distinct} + least({nulls}, 1) + 1")
+            (_, keys) => {
+                let row: Vec<String> = keys.iter().map(|item| parts.named(&item.expr)).collect();
+                format!("{} + 1", counted(&before).replacen("count(*)", &format!("count(DISTINCT ROW({}))", row.join(", ")), 1))
             }
-            _ => return Err(BindError::unsupported("dense_rank(…) WITHIN GROUP of several keys")),
         };
         let tree = parts.put_into(crate::parse::parse_expression(&text)?);
         self.expression(&tree, env)

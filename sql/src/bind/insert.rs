@@ -77,6 +77,7 @@ impl Binder<'_> {
         let alias = insert.table_alias.as_ref().map(|a| folded(&a.alias));
         let shown = alias.unwrap_or_else(|| shape.name.clone());
         let mut scope = row_scope("t", &shown, shape);
+        scope.tables[0].row_type = (shape.kind == RelationKind::Table).then(|| self.row_type(shape));
         let given = if info.is_divided { given_table(&mut scope) } else { Vec::new() };
         let mut on_conflict = self.on_conflict(insert.on.as_ref(), shape, &scope, ctes)?;
         let mut returning = self.returning(insert.returning.as_deref(), &scope, &given, ctes)?;

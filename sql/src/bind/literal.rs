@@ -10,7 +10,7 @@ use functions::context::CastContext;
 use functions::error::FunctionError;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{DateTimeField, Interval, TypedString, Value};
+use sqlparser::ast::{DataType, DateTimeField, Interval, TypedString, Value};
 
 use super::Binder;
 use crate::error::{BindError, Result};
@@ -50,7 +50,11 @@ impl Binder<'_> {
 
     /// `date '2024-01-01'`: the type's input function, at once.
     pub(crate) fn typed_string(&self, typed: &TypedString) -> Result<TypedExpr> {
-        let named = super::type_name::named_type(&typed.data_type, &self.settings)?;
+        let mut named = super::type_name::named_type(&typed.data_type, &self.settings)?;
+        // Elsewhere these have the length 1.
+        if matches!(typed.data_type, DataType::Char(None) | DataType::Character(None) | DataType::Bit(None)) {
+            named.ty = named.ty.without_typmod();
+        }
         let text = string(&typed.value.value).ok_or_else(|| BindError::unsupported(format!("the literal {typed}")))?;
         let value = resolve::cast(&self.cx(), resolve::unknown_literal(text), named.ty, CastContext::Explicit)?;
         self.in_domain(value, &named, true)

@@ -12,6 +12,7 @@ use sqlparser::ast::{BinaryOperator, Expr as Tree, FunctionArg, FunctionArgExpr,
 
 use super::Binder;
 use super::environment::Environment;
+use super::expression::unnested;
 use crate::error::{BindError, Result};
 use crate::operator_syntax::OperatorName;
 
@@ -71,10 +72,15 @@ impl Binder<'_> {
     }
 
     pub(crate) fn unary(&self, op: UnaryOperator, operand: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
-        if let (UnaryOperator::Minus, Tree::Value(value)) = (op, operand)
+        // Signs before a number are a part of it.
+        let (mut inner, mut negative) = (unnested(operand), true);
+        while let Tree::UnaryOp { op: UnaryOperator::Minus, expr } = inner {
+            (inner, negative) = (unnested(expr), !negative);
+        }
+        if let (UnaryOperator::Minus, Tree::Value(value)) = (op, inner)
             && let Value::Number(digits, _) = &value.value
         {
-            return super::literal::number(digits, true);
+            return super::literal::number(digits, negative);
         }
         let symbol = match op {
             UnaryOperator::Not => {
@@ -172,24 +178,18 @@ impl Binder<'_> {
     pub(crate) fn is_distinct(&self, left: &Tree, right: &Tree, negated: bool, env: &Environment<'_>) -> Result<TypedExpr> {
         let op = if negated { "IS NOT DISTINCT FROM" } else { "IS DISTINCT FROM" };
         if let (Some(left), Some(right)) = (spread_row(left), spread_row(right)) {
-            if left.iter().chain(&right).any(is_star) {
-                return self.distinct_entries(&left, &right, negated, env);
-            }
-            if left.len() != right.len() {
-                return Err(BindError::new(SqlState::SYNTAX_ERROR, "unequal number of entries in row expressions"));
-            }
-            let mut differs = lit(false);
-            for (left, right) in left.iter().zip(&right) {
-                differs = differs.or(self.is_distinct(left, right, false, env)?.expr);
-            }
-            let expr = if negated { Expr::Not(Box::new(differs)) } else { differs };
-            return Ok(TypedExpr::new(expr, Scalar::Bool));
+            return self.distinct_entries(&left, &right, negated, env);
+        }
+        // Beside NULL no equality is needed.
+        if let Some((value, _)) = [(left, right), (right, left)].into_iter().find(|(_, other)| is_null(other)) {
+            let value = resolve::leave_open(&self.cx(), self.expression(value, env)?)?.expr;
+            return Ok(TypedExpr::new(if negated { value.is_null() } else { value.is_not_null() }, Scalar::Bool));
         }
         let (left, right) = (self.expression(left, env)?, self.expression(right, env)?);
         Ok(resolve::binary_operator(&self.cx(), op, left, right)?)
     }
 
-    /// The same for rows with `t.*` in them.
+    /// The same for rows.
     fn distinct_entries(&self, left: &[Tree], right: &[Tree], negated: bool, env: &Environment<'_>) -> Result<TypedExpr> {
         let (left, right) = (self.entries(left, env)?, self.entries(right, env)?);
         if left.len() != right.len() {
@@ -203,6 +203,11 @@ impl Binder<'_> {
     }
 
     pub(crate) fn between(&self, value: &Tree, low: &Tree, high: &Tree, negated: bool, env: &Environment<'_>) -> Result<TypedExpr> {
+        if spread_row(value).is_some() {
+            let within =
+                self.binary(value, &BinaryOperator::GtEq, low, env)?.expr.and(self.binary(value, &BinaryOperator::LtEq, high, env)?.expr);
+            return Ok(TypedExpr::new(if negated { !within } else { within }, Scalar::Bool));
+        }
         let cx = self.cx();
         let value = self.expression(value, env)?;
         let (low, high) = (self.expression(low, env)?, self.expression(high, env)?);
@@ -215,7 +220,10 @@ impl Binder<'_> {
 
     pub(crate) fn in_list(&self, value: &Tree, list: &[Tree], negated: bool, env: &Environment<'_>) -> Result<TypedExpr> {
         let expr = match spread_row(value) {
-            Some(left) => self.row_in_list(&left, list, env)?,
+            Some(_) => {
+                let equal = list.iter().map(|item| Ok(self.binary(value, &BinaryOperator::Eq, item, env)?.expr));
+                balanced(equal.collect::<Result<_>>()?, Expr::or).unwrap_or_else(|| lit(false))
+            }
             None => {
                 let value = self.expression(value, env)?;
                 let items = self.all(list, env)?;
@@ -224,21 +232,6 @@ impl Binder<'_> {
         };
         let expr = if negated { Expr::Not(Box::new(expr)) } else { expr };
         Ok(TypedExpr::new(expr, Scalar::Bool))
-    }
-
-    fn row_in_list(&self, left: &[Tree], list: &[Tree], env: &Environment<'_>) -> Result<Expr> {
-        let mut any: Option<Expr> = None;
-        for item in list {
-            let Some(right) = spread_row(item) else {
-                return Err(BindError::new(SqlState::SYNTAX_ERROR, "unequal number of entries in row expressions"));
-            };
-            let same = self.row_comparison(left, "=", &right, env)?.expr;
-            any = Some(match any {
-                None => same,
-                Some(before) => before.or(same),
-            });
-        }
-        Ok(any.unwrap_or_else(|| lit(false)))
     }
 
     fn value_in_list(&self, value: TypedExpr, items: Vec<TypedExpr>) -> Result<Expr> {
@@ -283,32 +276,19 @@ impl Binder<'_> {
         let constants = items.iter().filter(|item| !item.expr.any_column_refs()).count();
         let common = resolve::common_type(&cx, &all, "IN").ok().filter(|_| constants > 1 && !all.iter().all(TypedExpr::is_unknown));
         let decided = |item: TypedExpr| match common {
-            Some(ty) if item.is_unknown() => resolve::cast(&cx, item, ty.without_typmod(), CastContext::Implicit),
+            // Other numbers meet a real as doubles, but not in a list.
+            Some(ty) if item.is_unknown() || ty.scalar == Scalar::Float4 && !item.expr.any_column_refs() => {
+                resolve::cast(&cx, item, ty.without_typmod(), CastContext::Implicit)
+            }
             _ => Ok(item),
         };
         let items = items.into_iter().map(decided).collect::<Result<_, _>>()?;
         Ok((decided(resolve::refreshed(&cx, value))?, items))
     }
 
-    /// LIKE and ILIKE under their operators' names; `any` stands before the pattern, ALL is taken for a function by the parser.
-    pub(crate) fn like(
-        &self,
-        op: &str,
-        (value, any): (&Tree, bool),
-        pattern: &Tree,
-        escape: Option<&Tree>,
-        env: &Environment<'_>,
-    ) -> Result<TypedExpr> {
+    /// LIKE and ILIKE under their operators' names.
+    pub(crate) fn like(&self, op: &str, value: &Tree, pattern: &Tree, escape: Option<&Tree>, env: &Environment<'_>) -> Result<TypedExpr> {
         let cx = self.cx();
-        let all = all_of(pattern);
-        if (any || all.is_some()) && escape.is_some() {
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"escape\""));
-        }
-        match (any, all) {
-            (true, _) => return self.any_all(value, &OperatorName::bare(op), pattern, false, env),
-            (false, Some(pattern)) => return self.any_all(value, &OperatorName::bare(op), pattern, true, env),
-            (false, None) => {}
-        }
         let value = self.expression(value, env)?;
         let mut pattern = self.expression(pattern, env)?;
         if let Some(escape) = escape {
@@ -338,7 +318,7 @@ impl Binder<'_> {
 
     /// `x op ANY (array or query)`, `x op ALL (…)`.
     pub(crate) fn any_all(&self, left: &Tree, name: &OperatorName, right: &Tree, all: bool, env: &Environment<'_>) -> Result<TypedExpr> {
-        let right = super::expression::unnested(right);
+        let right = unnested(right);
         if let Tree::Subquery(query) = right {
             let left = self.row_entries(left, env)?;
             return self.quantified(left, &name.symbol, query, all, env);
@@ -400,19 +380,7 @@ impl Binder<'_> {
 }
 
 fn is_null(tree: &Tree) -> bool {
-    matches!(super::expression::unnested(tree), Tree::Value(value) if value.value == Value::Null)
-}
-
-/// The argument of `ALL (…)`.
-fn all_of(pattern: &Tree) -> Option<&Tree> {
-    let Tree::Function(function) = pattern else { return None };
-    let FunctionArguments::List(list) = &function.args else { return None };
-    match (function.name.0.as_slice(), list.args.as_slice()) {
-        ([name], [FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))]) => {
-            name.as_ident().is_some_and(|i| i.quote_style.is_none() && i.value.eq_ignore_ascii_case("all")).then_some(argument)
-        }
-        _ => None,
-    }
+    matches!(unnested(tree), Tree::Value(value) if value.value == Value::Null)
 }
 
 fn is_star(tree: &Tree) -> bool {

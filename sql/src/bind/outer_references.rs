@@ -15,7 +15,7 @@ use functions::typed_expr::TypedExpr;
 
 use super::Binder;
 use super::environment::{Collected, Environment};
-use super::scope::ScopeColumn;
+use super::scope::{Scope, ScopeColumn};
 use crate::error::Result;
 
 /// Qualifier of the columns of [`Collected::exported`].
@@ -25,7 +25,7 @@ impl Binder<'_> {
     /// A value that was bound in `env`, as a subquery there says it.
     pub(super) fn as_outer(&self, value: TypedExpr, env: &Environment<'_>) -> Result<TypedExpr> {
         let outer = value.expr.clone().transform_down(|part| match env.scope.columns().find(|column| column.value.expr == part) {
-            Some(column) => Ok(Transformed::new(outer_reference(column), true, TreeNodeRecursion::Jump)),
+            Some(column) => Ok(Transformed::new(outer_reference(column, env.scope), true, TreeNodeRecursion::Jump)),
             None => Ok(Transformed::no(part)),
         })?;
         // Other columns than those of FROM stand for aggregates and window functions.
@@ -47,11 +47,15 @@ impl Binder<'_> {
 }
 
 /// A column of an enclosing query as a subquery refers to it.
-pub(super) fn outer_reference(column: &ScopeColumn) -> Expr {
-    match &column.value.expr {
-        Expr::Column(place) => reference_to(place, column.arrow.clone()),
-        other => other.clone(),
+pub(super) fn outer_reference(column: &ScopeColumn, scope: &Scope) -> Expr {
+    if let Expr::Column(place) = &column.value.expr {
+        return reference_to(place, column.arrow.clone());
     }
+    let outer = column.value.expr.clone().transform_up(|part| {
+        let found = scope.tables.iter().flat_map(|item| &item.beneath).find(|(place, _)| part.try_as_col() == Some(place));
+        Ok(found.map_or(Transformed::no(part), |(place, arrow)| Transformed::yes(reference_to(place, arrow.clone()))))
+    });
+    outer.map_or_else(|_| column.value.expr.clone(), |outer| outer.data)
 }
 
 fn reference_to(column: &Column, arrow: DataType) -> Expr {

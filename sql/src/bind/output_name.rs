@@ -50,7 +50,7 @@ fn strong(expr: &Expr) -> Option<String> {
             };
         }
         // A cast shows what is below it when that has a name of its own.
-        Expr::Cast { expr, .. } => return strong(expr),
+        Expr::Cast { expr, .. } | Expr::Case { else_result: Some(expr), .. } => return strong(expr),
         _ => return None,
     })
 }
@@ -66,7 +66,7 @@ fn weak(expr: &Expr) -> Option<String> {
         Expr::Cast { data_type, .. } => type_name(data_type),
         Expr::TypedString(typed) => type_name(&typed.data_type),
         Expr::Interval(_) => Some("interval".into()),
-        Expr::Case { else_result, .. } => Some(else_result.as_ref().and_then(|e| strong(e)).unwrap_or_else(|| "case".to_owned())),
+        Expr::Case { .. } => Some("case".into()),
         _ => None,
     }
 }

@@ -1,19 +1,19 @@
-//! WITH before a statement.
+//! WITH queries that run once, however often they are read.
 //!
-//! A WITH query is bound anew wherever it is named, and becomes a part of the plan there. Two kinds are carried out by themselves instead, once and to
-//! the end, and their rows are given to the plans that name them: a change of rows, and a query that answers something else each time it runs.
-//!
-//! A WITH further inside may run once for each row of a query around it. There the rows of such a query are kept in an array, beside which the rest runs.
+//! A WITH query is bound anew wherever it is named, and becomes a part of the plan there. Two kinds cannot be. A change of rows is carried out by itself,
+//! once and to the end, and its rows are given to the plans that name it. The rows of a query that answers something else each time are kept in an array,
+//! beside which the rest runs; where a statement has several plans, that query is carried out by itself too.
+
+use std::ops::ControlFlow;
 
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use datafusion::common::TableReference;
-use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{JoinType, LogicalPlan, TableScanBuilder, lit};
 use functions::effects::is_volatile_plan;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{Cte as CteTree, Query, SetExpr, Statement, With};
+use sqlparser::ast::{Cte as CteTree, Expr as Tree, Query, SetExpr, Statement, Visit, With, visit_expressions, visit_relations};
 
 use super::Binder;
 use super::ctes::{Cte, CteBody, Ctes};
@@ -24,7 +24,7 @@ use super::outer_references::{as_subquery, outer_reference};
 use super::recursion::in_order_of_need;
 use super::relation::one_row;
 use super::relation::{Output, Relation};
-use super::scope::folded;
+use super::scope::{Scope, folded};
 use crate::bound::{BoundPart, BoundParts, BoundQuery, BoundStatement};
 use crate::error::{BindError, Result};
 use crate::given_rows::GivenRows;
@@ -44,7 +44,7 @@ impl Binder<'_> {
             SetExpr::Insert(tree) | SetExpr::Update(tree) | SetExpr::Delete(tree) | SetExpr::Merge(tree) => self.change(tree, ctes)?,
             _ => {
                 let simple = self.simple_select(query)?.map(Box::new);
-                let relation = self.query_body(query, None, ctes)?;
+                let relation = if has_several_plans(query) { self.query_body(query, None, ctes)? } else { self.query(query, None, None)? };
                 let columns = relation.output_columns();
                 BoundStatement::Query { query: BoundQuery { plan: relation.plan, columns }, simple }
             }
@@ -53,7 +53,7 @@ impl Binder<'_> {
         Ok(if parts.is_empty() { main } else { BoundStatement::Parts(Box::new(BoundParts { parts, main: Box::new(main) })) })
     }
 
-    /// A query with a WITH clause inside of a statement.
+    /// A query with a WITH clause, as one plan.
     pub(super) fn inner_with(
         &self,
         with: &With,
@@ -65,17 +65,14 @@ impl Binder<'_> {
         let mut ctes = Ctes::of_clause(with, seen, outer);
         let mut arrays = Vec::new();
         for cte in std::mem::take(&mut ctes.queries) {
-            let shared = (names_of(query, &cte.name) > 1).then(|| self.cte_relation(&cte, &ctes)).transpose()?;
-            let Some(relation) = shared.filter(|shared| is_volatile_plan(&shared.plan) || reads_working_table(&shared.plan)) else {
+            let shared = reads_again(query, &cte.name).then(|| self.cte_relation(&cte, &ctes)).transpose()?;
+            let Some(relation) = shared.filter(|shared| is_volatile_plan(&shared.plan)) else {
                 ctes.queries.push(cte);
                 continue;
             };
-            let only = |plan, value| self.project(plan, vec![Output { name: String::new(), value, origin: None }]);
-            let Relation { plan, columns } = self.settled(relation)?;
-            let row = resolve::row_value(columns.into_iter().map(|column| (column.name, column.value)).collect(), None, false);
-            let array = only(one_row(), self.array_of_rows(only(plan, row)?)?)?;
+            let array = self.only_column(one_row(), self.array_of_rows(self.as_rows(self.settled(relation)?)?)?)?;
             let column = scope_columns(&array)?.swap_remove(0);
-            let body = CteBody::Kept(Box::new(TypedExpr { expr: outer_reference(&column), ..column.value }));
+            let body = CteBody::Kept(Box::new(TypedExpr { expr: outer_reference(&column, &Scope::default()), ..column.value }));
             ctes = ctes.with(Cte { name: cte.name.clone(), alias: cte.alias, body });
             arrays.push(array.plan);
         }
@@ -111,7 +108,7 @@ impl Binder<'_> {
                 self.change_part(tree, &ctes)?
             } else {
                 let relation = self.cte_relation(&all.queries[at], &ctes)?;
-                let is_once = is_volatile_plan(&relation.plan) && names_of(whole, &folded(&tree.alias.name)) > 1;
+                let is_once = has_several_plans(whole) && is_volatile_plan(&relation.plan) && reads_again(whole, &folded(&tree.alias.name));
                 if !is_once {
                     ctes.queries.push(std::rc::Rc::clone(&all.queries[at]));
                     continue;
@@ -196,32 +193,33 @@ impl Binder<'_> {
     }
 }
 
+/// Whether a statement changes or locks rows.
+fn has_several_plans(query: &Query) -> bool {
+    changes(&query.body) || !query.locks.is_empty() || query.with.iter().flat_map(|with| &with.cte_tables).any(is_change)
+}
+
 /// A WITH query that changes rows.
 pub(crate) fn is_change(cte: &CteTree) -> bool {
-    matches!(cte.query.body.as_ref(), SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_))
+    changes(&cte.query.body)
 }
 
-/// Whether a plan reads the working table of a recursive query around it, which has one reader.
-fn reads_working_table(plan: &LogicalPlan) -> bool {
-    let mut open = 0_isize;
-    _ = plan.apply_with_subqueries(|node| {
-        match node {
-            LogicalPlan::RecursiveQuery(_) => open -= 1,
-            LogicalPlan::TableScan(scan) if scan.table_name.table().starts_with(super::query::WORKING_TABLE) => open += 1,
-            _ => {}
-        }
-        Ok(TreeNodeRecursion::Continue)
-    });
-    open > 0
+fn changes(body: &SetExpr) -> bool {
+    matches!(body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_))
 }
 
-/// How often a statement names a relation.
-fn names_of(whole: &Query, name: &str) -> usize {
-    let mut count = 0;
-    let _: std::ops::ControlFlow<()> = sqlparser::ast::visit_relations(whole, |relation| {
-        let is_it = relation.0.len() == 1 && relation.0[0].as_ident().is_some_and(|ident| folded(ident) == name);
-        count += usize::from(is_it);
-        std::ops::ControlFlow::Continue(())
-    });
-    count
+/// Whether a query may read a relation more than once: it names it twice, or in a subquery that may run for each row.
+fn reads_again(whole: &Query, name: &str) -> bool {
+    fn reads(part: &impl Visit, name: &str) -> usize {
+        let mut count = 0;
+        let _: ControlFlow<()> = visit_relations(part, |relation| {
+            count += usize::from(relation.0.len() == 1 && relation.0[0].as_ident().is_some_and(|ident| folded(ident) == name));
+            ControlFlow::Continue(())
+        });
+        count
+    }
+    let in_subquery = |tree: &Tree| match tree {
+        Tree::Subquery(subquery) | Tree::Exists { subquery, .. } if reads(subquery, name) > 0 => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    };
+    reads(whole, name) > 1 || visit_expressions(whole, in_subquery).is_break()
 }

@@ -10,7 +10,7 @@ use datafusion::common::DFSchema;
 use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{
-    Expr, ExprSchemable, Limit, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr, TableScanBuilder, Union, Values, WindowFrame, lit,
+    Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr, TableScanBuilder, Values, WindowFrame,
 };
 use functions::context::CastContext;
 use functions::resolve::{self, AggregateCall, SortKey, WindowCall};
@@ -27,11 +27,7 @@ use super::expression::unnested;
 use super::recursion::names;
 use super::relation::{Output, Relation};
 use super::scope::{Scope, folded};
-use super::subquery::at_sort;
 use crate::error::{BindError, Result};
-
-/// How the names of recursive queries' working tables begin.
-pub(super) const WORKING_TABLE: &str = "work";
 
 impl Binder<'_> {
     /// Binds a query that stands in `outer`.
@@ -142,7 +138,7 @@ impl Binder<'_> {
         self.ranking("row_number", partition_by, order_by)
     }
 
-    fn ranking(&self, name: &str, partition_by: Vec<Expr>, order_by: Vec<SortKey>) -> Result<TypedExpr> {
+    pub(super) fn ranking(&self, name: &str, partition_by: Vec<Expr>, order_by: Vec<SortKey>) -> Result<TypedExpr> {
         let function = AggregateCall::plain(name, Vec::new());
         let frame = WindowFrame::new((!order_by.is_empty()).then_some(false));
         Ok(resolve::window(&self.cx(), WindowCall { function, partition_by, order_by, frame, sought: None, exclusion: None })?)
@@ -227,10 +223,9 @@ impl Binder<'_> {
         for row in rows {
             plans.push(self.project(super::relation::one_row(), outputs(row))?.plan);
         }
-        match plans.len() {
-            1 => Ok(plans.remove(0)),
-            _ => Ok(LogicalPlan::Union(Union::try_new_with_loose_types(plans.into_iter().map(Arc::new).collect())?)),
-        }
+        let mut plans = plans.into_iter();
+        let first = plans.next().unwrap_or_else(super::relation::one_row);
+        if plans.len() == 0 { Ok(first) } else { super::equal_rows::union(first, plans, true) }
     }
 
     /// ORDER BY behind VALUES: any expressions over its columns.
@@ -280,99 +275,6 @@ impl Binder<'_> {
         Ok(SortExpr { expr: key.expr, asc: !descending, nulls_first })
     }
 
-    /// LIMIT, OFFSET, FETCH FIRST.
-    fn limit(&self, relation: Relation, query: &Query, env: &Environment<'_>) -> Result<Relation> {
-        let (mut limit, mut offset) = match &query.limit_clause {
-            None => (None, None),
-            Some(LimitClause::LimitOffset { limit, offset, .. }) => (limit.as_ref(), offset.as_ref().map(|o| &o.value)),
-            Some(LimitClause::OffsetCommaLimit { .. }) => {
-                let report = Report::new(SqlState::SYNTAX_ERROR, "LIMIT #,# syntax is not supported");
-                return Err(report.with_hint("Use separate LIMIT and OFFSET clauses.").into());
-            }
-        };
-        let with_ties = query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties);
-        let fetched = query.fetch.as_ref().map(crate::fetch_syntax::quantity).transpose()?;
-        if let Some(quantity) = &fetched {
-            limit = Some(quantity.as_ref());
-        }
-        if matches!(limit, Some(Tree::Value(v)) if v.value == Value::Null) {
-            limit = None;
-        }
-        if matches!(offset, Some(Tree::Value(v)) if v.value == Value::Null) {
-            offset = None;
-        }
-        if limit.is_none() && offset.is_none() {
-            return Ok(relation);
-        }
-        let fetch = limit.map(|tree| self.row_count(tree, env, "LIMIT")).transpose()?;
-        let skip = offset.map(|tree| self.row_count(tree, env, "OFFSET")).transpose()?;
-        let is_computed = |count: &Option<Expr>| count.as_ref().is_some_and(|e| super::needs_plan(e) || e.contains_outer());
-        if with_ties || is_computed(&fetch) || is_computed(&skip) {
-            return self.limit_by_number(relation, fetch, skip, with_ties);
-        }
-        let plan = LogicalPlan::Limit(Limit { skip: skip.map(Box::new), fetch: fetch.map(Box::new), input: Arc::new(relation.plan) });
-        Ok(Relation { plan, columns: relation.columns })
-    }
-
-    /// A limit that is no plain number of rows: each row's number, or its rank among its equals, decides.
-    pub(crate) fn limit_by_number(&self, relation: Relation, fetch: Option<Expr>, skip: Option<Expr>, with_ties: bool) -> Result<Relation> {
-        let mut plan = relation.plan.clone();
-        let mut order = Vec::new();
-        let mut columns = relation.columns.clone();
-        for column in &mut columns {
-            if let Some((below, value, keys)) = at_sort(&relation.plan, &column.value.expr) {
-                (plan, order) = (below, keys);
-                column.value.expr = value;
-            }
-        }
-        if with_ties && order.is_empty() {
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, "WITH TIES cannot be specified without ORDER BY clause"));
-        }
-        let keys: Vec<SortKey> = order.iter().map(super::row_order::key).collect();
-        let number = self.ranking("row_number", Vec::new(), keys.clone())?.expr;
-        let rank = if with_ties { self.ranking("rank", Vec::new(), keys)?.expr } else { number.clone() };
-        let column = |window: &Expr| Expr::Column(super::select::result_column(window));
-        let (number_column, rank_column) = (column(&number), column(&rank));
-        plan = super::select::window_plan(plan, vec![number, rank])?;
-        let first = match &skip {
-            Some(skip) => datafusion::logical_expr::when(skip.clone().is_null(), lit(0_i64)).otherwise(skip.clone())?,
-            None => lit(0_i64),
-        };
-        let in_type = |column: Expr| datafusion::logical_expr::cast(column, arrow::datatypes::DataType::Int64);
-        plan = super::relation::filter(plan, in_type(number_column).gt(first.clone()))?;
-        if let Some(fetch) = fetch {
-            let within = in_type(rank_column).lt_eq(first + fetch.clone());
-            plan = super::relation::filter(plan, fetch.is_null().or(within))?;
-        }
-        self.project(sorted(plan, order), columns)
-    }
-
-    pub(crate) fn row_count(&self, tree: &Tree, env: &Environment<'_>, what: &str) -> Result<Expr> {
-        let bound = self.expression(tree, env)?;
-        let cast = resolve::cast(&self.cx(), bound, Scalar::Int8.into(), CastContext::Assignment);
-        let cast = cast.map_err(|error| self.at_beginning(tree, error.into()))?;
-        if !cast.expr.column_refs().is_empty() {
-            let message = format!("argument of {what} must not contain variables");
-            return Err(BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
-        }
-        if let Some(common::datum::Datum::Int8(count)) = resolve::constant(&cast.expr, cast.ty)
-            && count < 0
-        {
-            let state = if what == "LIMIT" {
-                SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE
-            } else {
-                SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE
-            };
-            return Err(BindError::new(state, format!("{what} must not be negative")));
-        }
-        if cast.expr.is_volatile() {
-            // Once, and not for each row.
-            let once = self.project(super::relation::one_row(), vec![Output { name: String::new(), value: cast, origin: None }])?;
-            return Ok(Expr::ScalarSubquery(super::outer_references::as_subquery(once.plan)));
-        }
-        Ok(cast.expr)
-    }
-
     /// A reference to a WITH query.
     pub(crate) fn cte_relation(&self, cte: &Rc<Cte<'_>>, seen: &Ctes<'_>) -> Result<Relation> {
         let around = seen.around;
@@ -402,20 +304,6 @@ impl Binder<'_> {
         Ok(relation)
     }
 
-    /// Numerics without zeros at their ends: a recursive UNION compares rows as they are, and would not end over `1`, `1.0`, `1.00`, ….
-    fn in_shortest_form(&self, relation: Relation) -> Result<Relation> {
-        let is_open = |column: &Output| column.value.ty == Scalar::Numeric.into();
-        if !relation.columns.iter().any(is_open) {
-            return Ok(relation);
-        }
-        let shortest = |column: Output| match is_open(&column) {
-            true => Ok(Output { value: resolve::call(&self.cx(), "trim_scale", vec![column.value], false)?, ..column }),
-            false => Ok(column),
-        };
-        let outputs = relation.columns.into_iter().map(shortest).collect::<Result<_>>()?;
-        self.project(relation.plan, outputs)
-    }
-
     /// The optimiser may make an expression of one that is never NULL of which it does not know that, and the two parts of a recursive query must agree with what
     /// was known at first: what may be NULL may be either.
     fn with_nulls(&self, relation: Relation) -> Result<Relation> {
@@ -443,11 +331,8 @@ impl Binder<'_> {
         // Numbers in the form that the type itself says: the step may compute them in another one.
         let types: Vec<SqlType> = settled.iter().map(|c| c.value.ty).collect();
         start = self.cast_columns(Relation { plan: start.plan, columns: settled }, &types)?;
-        if !all {
-            start = self.in_shortest_form(start)?;
-        }
         super::from_clause::rename_columns(&mut start.columns, cte.alias)?;
-        let table = self.unique(WORKING_TABLE);
+        let table = self.unique("work");
         // The working table's columns go by their place.
         let fields: Vec<_> = start.plan.schema().fields().iter().map(|f| f.as_ref().clone().with_nullable(true)).collect();
         let schema = Arc::new(arrow::datatypes::Schema::new(fields));
@@ -479,13 +364,13 @@ impl Binder<'_> {
                 return Err(self.at_column(left, at, report.into()));
             }
         }
-        let mut step = self.cast_columns(step, &types)?;
-        if !all {
-            step = self.in_shortest_form(step)?;
-        }
-        let step = self.with_nulls(step)?;
+        let step = self.with_nulls(self.cast_columns(step, &types)?)?;
         let columns = start.columns.clone();
-        let plan = LogicalPlanBuilder::from(start.plan).to_recursive_query(table, step.plan, !all)?.build()?;
+        let term = |mut term: Relation| {
+            term.columns.iter_mut().zip(&columns).for_each(|(column, first)| column.value.collation = first.value.collation);
+            if all { Ok(term.plan) } else { self.with_keys(term, false).map(|(plan, _)| plan) }
+        };
+        let plan = LogicalPlanBuilder::from(term(start)?).to_recursive_query(table, term(step)?, !all)?.build()?;
         self.renamed(plan, columns)
     }
 }

@@ -36,6 +36,17 @@ impl Relation {
 }
 
 impl Binder<'_> {
+    /// One value for each row of a plan.
+    pub(crate) fn only_column(&self, plan: LogicalPlan, value: TypedExpr) -> Result<Relation> {
+        self.project(plan, vec![Output { name: String::new(), value, origin: None }])
+    }
+
+    /// Each row as one value.
+    pub(crate) fn as_rows(&self, relation: Relation) -> Result<Relation> {
+        let fields = relation.columns.into_iter().map(|column| (column.name, column.value)).collect();
+        self.only_column(relation.plan, functions::resolve::row_value(fields, None, false))
+    }
+
     /// Puts a projection on a plan: the outputs' values become columns of new unique names.
     pub(crate) fn project(&self, plan: LogicalPlan, outputs: Vec<Output>) -> Result<Relation> {
         let alias = self.unique("q");

@@ -19,7 +19,7 @@ use crate::schema::{RelationInfo, RelationKind, TABLE_OID};
 
 /// The columns of a table as `<qualifier>.<i>`, under a name of SQL.
 pub(crate) fn row_scope(qualifier: &str, name: &str, info: &RelationInfo) -> Scope {
-    let columns: Vec<_> = info.columns.iter().map(|c| (c.name.clone(), c.ty)).collect();
+    let columns: Vec<_> = info.columns.iter().map(|c| (c.name.clone(), c.ty, c.collation)).collect();
     let mut scope = Scope::of_row(qualifier, &columns);
     for table in &mut scope.tables {
         name.clone_into(&mut table.name);

@@ -26,7 +26,7 @@ impl Binder<'_> {
             if let Some(item) = enclosing.scope.table(None, name)? {
                 item.columns.iter().for_each(|column| self.note_read(column));
                 let reference = |column: &ScopeColumn| {
-                    let reference = super::outer_references::outer_reference(column);
+                    let reference = super::outer_references::outer_reference(column, enclosing.scope);
                     TypedExpr { expr: reference, ..column.value.clone() }
                 };
                 return Ok(Some(row_of(item, reference)));

@@ -3,12 +3,12 @@
 use common::composites::RowType;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use common::types::SqlType;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::Expr;
 use functions::typed_expr::TypedExpr;
 
+use super::NamedColumn;
 use super::row_locks::ScopeRow;
 use crate::error::{BindError, Result};
 
@@ -45,6 +45,8 @@ pub(crate) struct ScopeTable {
     pub(crate) joined: Vec<ScopeColumn>,
     /// System columns: in no `*`, and hidden by a column of the name.
     pub(crate) system: Vec<ScopeColumn>,
+    /// Columns of the plan that those are computed of, as `tableoid` is, and the columns of a view that is changed through.
+    pub(crate) beneath: Vec<(Column, DataType)>,
     /// Places of the primary key's columns, for grouping by it.
     pub(crate) primary_key: Vec<usize>,
     /// For a table: where its row is in the plan.
@@ -64,7 +66,7 @@ impl ScopeTable {
 
     /// Whether a column of a plan is one of the item's.
     pub(crate) fn has_column(&self, column: &Column) -> bool {
-        self.all_columns().any(|own| own.value.expr.try_as_col() == Some(column))
+        self.all_columns().any(|own| own.value.expr.try_as_col() == Some(column)) || self.beneath.iter().any(|(own, _)| own == column)
     }
 
     /// The column of a name behind the item's; `None` when there is none, 42702 when there are several.
@@ -90,10 +92,11 @@ pub(crate) struct Scope {
 
 impl Scope {
     /// The columns of one row, as `<qualifier>.<i>`, without a table name in SQL.
-    pub(crate) fn of_row(qualifier: &str, columns: &[(String, SqlType)]) -> Self {
-        let columns = columns.iter().enumerate().map(|(at, (name, ty))| ScopeColumn {
+    pub(crate) fn of_row(qualifier: &str, columns: &[NamedColumn]) -> Self {
+        let columns = columns.iter().enumerate().map(|(at, (name, ty, collation))| ScopeColumn {
             name: name.clone(),
-            value: TypedExpr::new(Expr::Column(Column::new(Some(TableReference::bare(qualifier)), at.to_string())), *ty),
+            value: TypedExpr::new(Expr::Column(Column::new(Some(TableReference::bare(qualifier)), at.to_string())), *ty)
+                .collated(collation.map_or_else(Default::default, functions::collation::Derivation::Implicit)),
             arrow: ty.arrow(),
             origin: None,
             merged: false,

@@ -11,9 +11,8 @@ use common::types::SqlType;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, TableReference};
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, SortExpr, Window};
-use functions::collation::Derivation;
-use functions::resolve::{self, AggregateCall, SortKey};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Window};
+use functions::resolve::{self, AggregateCall};
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{
     Distinct as DistinctTree, Expr as Tree, Ident, ObjectName, OrderBy, OrderByExpr, Select, SelectItem, SelectItemQualifiedWildcardKind,
@@ -24,7 +23,7 @@ use super::ctes::Ctes;
 use super::environment::{Collected, Environment};
 use super::expression::unnested;
 use super::grouping::Grouping;
-use super::query::{constant, direction, order_expressions, output_by_number, sorted};
+use super::query::{constant, direction, order_expressions, output_by_number};
 use super::relation::{Output, Relation, filter};
 use super::row_order::{called, tells_order};
 use super::scope::{Scope, ScopeColumn, folded};
@@ -32,22 +31,19 @@ use crate::error::{BindError, Result};
 use crate::rewrites::NO_COLUMN;
 
 /// One ORDER BY item, bound: an output column by place, or an expression of its own.
-enum OrderItem {
+pub(super) enum OrderItem {
     Output(usize),
     Value(TypedExpr),
 }
-
-/// The place of an output that rows are sorted by, whether descending, and whether NULLs come first.
-type OrderPlace = (usize, bool, bool);
 
 /// Chooses columns of the FROM items.
 type RowColumns<'a> = &'a mut dyn FnMut(&Scope) -> Result<Vec<Output>>;
 
 /// A SELECT's expressions.
-struct Expressions {
-    outputs: Vec<Output>,
-    order: Vec<(OrderItem, bool, bool)>,
-    distinct_on: Vec<TypedExpr>,
+pub(super) struct Expressions {
+    pub(super) outputs: Vec<Output>,
+    pub(super) order: Vec<(OrderItem, bool, bool)>,
+    pub(super) distinct_on: Vec<TypedExpr>,
     having: Option<Expr>,
     /// What is not in the plan yet of [`Collected`].
     windows: Vec<Expr>,
@@ -128,13 +124,21 @@ impl Binder<'_> {
             plan = self.with_sets(plan, &mut parts)?.0;
         }
         if !parts.windows.is_empty() {
-            let results: Vec<Expr> = parts.windows.iter().map(|w| Expr::Column(result_column(w))).collect();
-            plan = window_plan(plan, std::mem::take(&mut parts.windows))?;
+            let mut calls = Vec::new();
+            let places: Vec<usize> = parts.windows.drain(..).map(|call| super::aggregates::place_among(call, &mut calls)).collect();
+            let results: Vec<Expr> = places.iter().map(|at| Expr::Column(result_column(&calls[*at]))).collect();
+            plan = window_plan(plan, calls)?;
             parts.rewrite(|value| replace_placeholders(value, WINDOW, &results))?;
         }
         plan = parts.export(plan)?;
         if !parts.sets.is_empty() {
             plan = self.with_sets(plan, &mut parts)?.0;
+            if !parts.order.is_empty() && select.distinct.is_none() {
+                // The rows of one call keep their order through the sort.
+                let (number, name) = (self.row_number(Vec::new(), Vec::new())?, self.unique("n"));
+                plan = window_plan(plan, vec![number.expr.alias(&name)])?;
+                parts.order.push((OrderItem::Value(TypedExpr::new(Expr::Column(Column::from_name(name)), number.ty)), false, false));
+            }
         }
         self.finish(plan, parts, select.distinct.as_ref(), keeps_open)
     }
@@ -361,116 +365,6 @@ impl Binder<'_> {
             None => Ok(OrderItem::Value(value)),
         }
     }
-
-    fn finish(&self, plan: LogicalPlan, parts: Expressions, distinct: Option<&DistinctTree>, keeps_open: bool) -> Result<Relation> {
-        let visible = parts.outputs.len();
-        let cx = self.cx();
-        let mut outputs = parts.outputs;
-        let keeps_parameters = keeps_open && distinct.is_none();
-        let is_parameter = |output: &Output| keeps_parameters && resolve::is_open_parameter(&output.value);
-        let is_open = |output: &Output| is_parameter(output) || output.value.is_unknown() && matches!(output.value.expr, Expr::Literal(..));
-        let open: Vec<Option<TypedExpr>> = outputs.iter().map(|output| is_open(output).then(|| output.value.clone())).collect();
-        for output in &mut outputs {
-            output.value = if is_parameter(output) {
-                // Whoever decides takes the parameter itself.
-                resolve::literal(&common::datum::Datum::Null, common::types::Scalar::Text.into())
-            } else {
-                resolve::settle_unknown(&cx, output.value.clone())?
-            };
-        }
-        let mut order = Vec::with_capacity(parts.order.len());
-        for (item, descending, nulls_first) in parts.order {
-            let at = match item {
-                OrderItem::Output(at) => at,
-                OrderItem::Value(value) => {
-                    outputs.push(Output { name: String::new(), value: resolve::settle_unknown(&cx, value)?, origin: None });
-                    outputs.len() - 1
-                }
-            };
-            order.push((at, descending, nulls_first));
-        }
-        let mut on = Vec::with_capacity(parts.distinct_on.len());
-        for value in parts.distinct_on {
-            on.push(outputs.iter().position(|o| o.value.expr == value.expr).unwrap_or_else(|| {
-                outputs.push(Output { name: String::new(), value, origin: None });
-                outputs.len() - 1
-            }));
-        }
-        refuse_conflicts(&outputs, order.iter().map(|(at, ..)| *at).chain(on.iter().copied()))?;
-        // Volatile functions are called for the rows in their order, and not for those beyond a limit.
-        let is_late = |at: usize| outputs[at].value.expr.is_volatile() && order.iter().all(|(key, ..)| *key != at);
-        let relation = match distinct.is_none() && !order.is_empty() && (0..visible).any(is_late) {
-            true => self.sorted_first(plan, outputs, &order)?,
-            false => self.sorted_last(self.project(plan, outputs)?, &order, distinct, &on)?,
-        };
-        let relation =
-            if relation.columns.len() > visible { self.project(relation.plan, relation.columns[..visible].to_vec())? } else { relation };
-        for (column, literal) in relation.columns.iter().zip(open) {
-            if let Some(literal) = literal {
-                self.open_literals.borrow_mut().insert(column.value.expr.clone(), literal);
-            }
-        }
-        Ok(relation)
-    }
-
-    fn order_keys(&self, outputs: &[Output], order: &[OrderPlace]) -> Result<Vec<SortKey>> {
-        let key = |&(at, descending, nulls_first): &OrderPlace| {
-            Ok(SortKey { expr: resolve::sort_key_expr(&self.cx(), outputs[at].value.clone())?, descending, nulls_first })
-        };
-        order.iter().map(key).collect()
-    }
-
-    fn in_order(&self, plan: LogicalPlan, outputs: &[Output], order: &[OrderPlace]) -> Result<LogicalPlan> {
-        let keys = self.order_keys(outputs, order)?.into_iter().map(|key| SortExpr::new(key.expr.expr, !key.descending, key.nulls_first));
-        Ok(sorted(plan, keys.collect()))
-    }
-
-    /// The sort, and then the outputs that are none of its keys.
-    fn sorted_first(&self, mut plan: LogicalPlan, mut outputs: Vec<Output>, order: &[OrderPlace]) -> Result<Relation> {
-        for (at, ..) in order {
-            (plan, outputs[*at].value) = self.extend(plan, outputs[*at].value.clone())?;
-        }
-        self.project(self.in_order(plan, &outputs, order)?, outputs)
-    }
-
-    /// DISTINCT, and then the sort.
-    fn sorted_last(&self, relation: Relation, order: &[OrderPlace], distinct: Option<&DistinctTree>, on: &[usize]) -> Result<Relation> {
-        let relation = match distinct {
-            Some(DistinctTree::Distinct) => self.distinct(relation)?,
-            Some(DistinctTree::On(trees)) if !trees.is_empty() => {
-                self.distinct_on(relation, on, order).map_err(|error| self.at_beginning(&trees[0], error))?
-            }
-            _ => relation,
-        };
-        Ok(Relation { plan: self.in_order(relation.plan, &relation.columns, order)?, ..relation })
-    }
-
-    /// The first row, in the order of ORDER BY, of each set of rows with equal ON values.
-    fn distinct_on(&self, relation: Relation, on: &[usize], order: &[OrderPlace]) -> Result<Relation> {
-        let leading = order.iter().take(on.len()).all(|(at, ..)| on.contains(at));
-        if !leading {
-            let message = "SELECT DISTINCT ON expressions must match initial ORDER BY expressions";
-            return Err(BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
-        }
-        let mut partition_by = Vec::with_capacity(on.len());
-        for &at in on {
-            partition_by.push(resolve::group_key_expr(&self.cx(), relation.columns[at].value.clone())?.expr);
-        }
-        let number = self.row_number(partition_by, self.order_keys(&relation.columns, order)?)?;
-        let mut numbered = self.with_window(relation, number)?;
-        let Some(number) = numbered.columns.pop() else { return Ok(numbered) };
-        let one = resolve::literal(&common::datum::Datum::Int8(1), common::types::Scalar::Int8.into());
-        let first = resolve::binary_operator(&self.cx(), "=", number.value, one)?;
-        self.project(filter(numbered.plan, first.expr)?, numbered.columns)
-    }
-}
-
-/// What rows are sorted or told apart by has one collation.
-fn refuse_conflicts(outputs: &[Output], places: impl Iterator<Item = usize>) -> Result<()> {
-    for at in places {
-        outputs[at].value.collation.in_one_column(Derivation::Default, false)?;
-    }
-    Ok(())
 }
 
 impl Expressions {
@@ -551,7 +445,7 @@ pub(crate) fn window_plan(plan: LogicalPlan, windows: Vec<Expr>) -> Result<Logic
     let mut rest = windows;
     rest.dedup();
     while !rest.is_empty() {
-        let key = |e: &Expr| match e {
+        let key = |e: &Expr| match e.clone().unalias() {
             Expr::WindowFunction(w) => Some((w.params.partition_by.clone(), w.params.order_by.clone())),
             _ => None,
         };

@@ -19,7 +19,7 @@ use sqlparser::ast::Query;
 use super::Binder;
 use super::environment::{Environment, Truth};
 use super::outer_references::{as_subquery, is_correlated};
-use super::relation::{Output, Relation, filter};
+use super::relation::{Relation, filter};
 use super::select::has_set;
 use crate::error::{BindError, Result};
 
@@ -76,13 +76,9 @@ impl Binder<'_> {
 
     /// The columns of a subquery's one row.
     fn row_values(&self, relation: Relation) -> Result<Vec<TypedExpr>> {
-        let mut values = Vec::with_capacity(relation.columns.len());
-        for column in relation.columns {
-            let single = self.project(relation.plan.clone(), vec![column])?;
-            let value = Self::one_column(&single)?;
-            values.push(TypedExpr { expr: scalar(single.plan), ..value });
-        }
-        Ok(values)
+        let rows = self.as_rows(relation)?;
+        let row = TypedExpr { expr: scalar(rows.plan.clone()), ..Self::one_column(&rows)? };
+        Ok(super::rows::fields(&row)?.into_iter().map(|(_, value)| value).collect())
     }
 
     /// `EXISTS (SELECT …)`.
@@ -119,9 +115,13 @@ impl Binder<'_> {
         };
         if let ([value], true) = (left.as_slice(), is_join)
             && !value.expr.is_volatile()
+            && let Expr::BinaryExpr(equal) = self.operator("=", value.clone(), Self::one_column(&relation)?)?.expr
+            && equal.op == datafusion::logical_expr::Operator::Eq
+            && !self.is_made(&crate::operator_syntax::OperatorName::bare("="), value.ty, relation.columns[0].value.ty)
         {
-            let (value, relation) = self.comparable(value.clone(), relation, "=")?;
-            let expr = Expr::InSubquery(InSubquery::new(Box::new(value.expr), as_subquery(relation.plan), negated));
+            // Both sides in the form in which they are compared.
+            let keys = self.only_column(relation.plan, TypedExpr::new(*equal.right, Scalar::Bytea))?;
+            let expr = Expr::InSubquery(InSubquery::new(equal.left, as_subquery(keys.plan), negated));
             return Ok(TypedExpr::new(expr, Scalar::Bool));
         }
         self.any(left, Sought { op: "=", truth: true }, relation, negated, env)
@@ -225,24 +225,9 @@ impl Binder<'_> {
         let list = std::cell::RefCell::default();
         let expr = super::aggregates::take_aggregates(aggregate.expr.clone(), &list)?;
         let node = datafusion::logical_expr::Aggregate::try_new(Arc::new(plan), Vec::new(), list.into_inner())?;
-        let output = Output { name: String::new(), value: TypedExpr { expr, ..aggregate }, origin: None };
-        let relation = self.project(LogicalPlan::Aggregate(node), vec![output])?;
+        let relation = self.only_column(LogicalPlan::Aggregate(node), TypedExpr { expr, ..aggregate })?;
         let value = Self::one_column(&relation)?;
         Ok(TypedExpr { expr: scalar(relation.plan), ..value })
-    }
-
-    /// Both sides in the types in which the operator compares them.
-    fn comparable(&self, left: TypedExpr, relation: Relation, op: &str) -> Result<(TypedExpr, Relation)> {
-        let cx = self.cx();
-        let right = Self::one_column(&relation)?;
-        // Resolution refuses what cannot be compared, in PostgreSQL's words.
-        resolve::binary_operator(&cx, op, left.clone(), right.clone())?;
-        let ty = resolve::common_type(&cx, &[left.clone(), right.clone()], "IN")?;
-        let implicit = functions::context::CastContext::Implicit;
-        let left = resolve::group_key_expr(&cx, resolve::cast(&cx, left, ty.without_typmod(), implicit)?)?;
-        let right = resolve::group_key_expr(&cx, resolve::cast(&cx, right, ty.without_typmod(), implicit)?)?;
-        let column = Output { name: String::new(), value: right, origin: None };
-        Ok((left, self.project(relation.plan, vec![column])?))
     }
 
     /// `ARRAY(SELECT …)`.

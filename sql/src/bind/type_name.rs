@@ -73,7 +73,14 @@ pub fn named_type(name: &DataType, settings: &SessionSettings) -> Result<NamedTy
         DataType::Array(ArrayElemTypeDef::SquareBracket(element, _) | ArrayElemTypeDef::Qualified(element, _)) => {
             array_of(named_type(element, settings)?)
         }
-        other => built_in(other).map(NamedType::from),
+        // What the parser knows as a type of another database, as `string` or `datetime`, may be one that a user made.
+        other => built_in(other).map(NamedType::from).or_else(|error| {
+            let word = other.to_string().to_ascii_lowercase();
+            match found(std::slice::from_ref(&word), settings) {
+                Some(_) => named_type(&DataType::Custom(sqlparser::ast::Ident::new(word).into(), Vec::new()), settings),
+                None => Err(error),
+            }
+        }),
     }
 }
 
@@ -100,6 +107,9 @@ pub(crate) fn made_type(name: &ObjectName, settings: &SessionSettings) -> Option
 fn array_of(element: NamedType) -> Result<NamedType> {
     if element.domain.is_some() && element.ty.is_array && !element.of_elements {
         return Err(BindError::unsupported("an array of a domain over arrays"));
+    }
+    if matches!(element.ty.scalar, Scalar::Void | Scalar::Unknown) {
+        return Err(unknown(&format!("{}[]", element.ty)));
     }
     let of_elements = element.domain.is_some();
     Ok(NamedType { ty: SqlType::array_of(element.ty.element()), domain: element.domain, of_elements })
@@ -163,12 +173,17 @@ fn built_in(name: &DataType) -> Result<SqlType> {
             GeometricTypeKind::Polygon => Shape::Polygon,
             GeometricTypeKind::Circle => Shape::Circle,
         })),
-        other => Err(unknown(&other.to_string())),
+        other => Err(unknown(&other.to_string().to_ascii_lowercase())),
     }
 }
 
 fn unknown(name: &str) -> BindError {
-    BindError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{}\" does not exist", name.to_lowercase()))
+    /// Types that PostgreSQL has.
+    const MISSING: [&str; 8] = ["tsvector", "tsquery", "regconfig", "regdictionary", "xml", "aclitem", "refcursor", "cstring"];
+    if MISSING.contains(&name) {
+        return BindError::unsupported(format!("the type {name}"));
+    }
+    BindError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"))
 }
 
 fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType> {
@@ -195,7 +210,7 @@ fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType> {
             let scale = modifiers.get(1).and_then(|m| m.parse().ok()).unwrap_or(0);
             numeric(&ExactNumberInfo::PrecisionAndScale(p, scale))
         }
-        (Some(Scalar::Unknown | Scalar::Void), _) | (None, _) => Err(unknown(last)),
+        (None, _) => Err(unknown(last)),
         (Some(Scalar::Interval), precision) => interval(None, None, precision),
         (Some(_), Some(_)) => Err(no_modifier(last)),
         (Some(scalar), None) => Ok(scalar.into()),

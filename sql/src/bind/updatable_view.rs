@@ -173,7 +173,8 @@ impl ViewTarget {
     }
 
     /// The view's columns in the place of the table's that were scanned; under the same name when it is an alias.
-    pub(crate) fn scope_table(&self, table: ScopeTable, scanned: &[TypedExpr], has_alias: bool) -> Result<ScopeTable> {
+    pub(crate) fn scope_table(&self, mut table: ScopeTable, scanned: &[TypedExpr], has_alias: bool) -> Result<ScopeTable> {
+        table.beneath.extend(scanned.iter().filter_map(|value| Some((value.expr.try_as_col()?.clone(), value.arrow()))));
         let values = self.over_scan(scanned)?;
         let named = self.shape.columns.iter().zip(values).zip(1..);
         let columns = named.map(|((shown, value), place)| ScopeColumn {

@@ -105,7 +105,8 @@ fn is_word(c: char) -> bool {
 fn number_length(text: &str) -> usize {
     let bytes = text.as_bytes();
     let digits = |from: usize| bytes[from.min(bytes.len())..].iter().take_while(|b| b.is_ascii_digit()).count();
-    let whole = digits(0);
+    // No digit follows a zero that a number begins with.
+    let whole = if text.starts_with('0') { 1 } else { digits(0) };
     let mut end = whole;
     if bytes.get(end) == Some(&b'.') {
         let fraction = digits(end + 1);

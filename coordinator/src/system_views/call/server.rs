@@ -27,6 +27,16 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &Arguments<'_>) -> 
     }
 }
 
+/// `inet_client_addr` and its relatives; `None` for a session without a connection.
+pub(super) fn address(system: &SystemContext, name: &str) -> Option<Datum> {
+    let session = system.connected.as_ref()?;
+    let end: std::net::SocketAddr = if name.contains("client") { &session.client_address } else { &session.server_address }.parse().ok()?;
+    match name.ends_with("port") {
+        true => Some(Datum::Int4(end.port().into())),
+        false => types::text_input::parse(&end.ip().to_string(), common::types::Scalar::Inet.into(), &system.settings.format).ok(),
+    }
+}
+
 /// `pg_notify` and its relatives.
 pub(super) fn notification_call(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Result<Datum, Report> {
     let Some(coordinator) = &system.coordinator else { return Err(Report::unsupported(format!("function {name}()"))) };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use common::numeric::Numeric;
-use datafusion::arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, Decimal128Array, Decimal256Array, Float64Array};
+use datafusion::arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, Decimal128Array, Decimal256Array, PrimitiveArray};
 use datafusion::arrow::buffer::NullBuffer;
 use datafusion::arrow::datatypes::{
     DataType, Decimal128Type, Decimal256Type, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type, i256,
@@ -106,33 +106,39 @@ impl Number for i256 {
     }
 }
 
-impl Number for f64 {
-    fn plus(self, other: Self) -> Option<Self> {
-        let sum = self + other;
-        (!sum.is_infinite() || self.is_infinite() || other.is_infinite()).then_some(sum)
-    }
+macro_rules! float_number {
+    ($float:ty, $arrow:ty) => {
+        impl Number for $float {
+            fn plus(self, other: Self) -> Option<Self> {
+                let sum = self + other;
+                (!sum.is_infinite() || self.is_infinite() || other.is_infinite()).then_some(sum)
+            }
 
-    fn minus(self, other: Self) -> Option<Self> {
-        self.plus(-other)
-    }
+            fn minus(self, other: Self) -> Option<Self> {
+                self.plus(-other)
+            }
 
-    fn each<E>(array: &ArrayRef, take: impl FnMut(usize, Self) -> Result<(), E>) -> Result<(), E> {
-        match array.data_type() {
-            DataType::Float32 => each_of::<Float32Type, _, _>(array, Self::from, take),
-            DataType::Float64 => each_of::<Float64Type, _, _>(array, |v| v, take),
-            _ => Ok(()),
+            fn each<E>(array: &ArrayRef, take: impl FnMut(usize, Self) -> Result<(), E>) -> Result<(), E> {
+                match array.data_type() {
+                    DataType::Float32 => each_of::<Float32Type, _, _>(array, Self::from, take),
+                    _ => each_of::<$arrow, _, _>(array, |v| v, take),
+                }
+            }
+
+            fn column(values: Vec<Self>, valid: NullBuffer, _: &DataType) -> Result<ArrayRef, ArrowError> {
+                Ok(Arc::new(PrimitiveArray::<$arrow>::try_new(values.into(), Some(valid))?))
+            }
+
+            fn exact(self, _: i8) -> Option<Numeric> {
+                None
+            }
+
+            fn float(self) -> f64 {
+                self.into()
+            }
         }
-    }
-
-    fn column(values: Vec<Self>, valid: NullBuffer, _: &DataType) -> Result<ArrayRef, ArrowError> {
-        Ok(Arc::new(Float64Array::try_new(values.into(), Some(valid))?))
-    }
-
-    fn exact(self, _: i8) -> Option<Numeric> {
-        None
-    }
-
-    fn float(self) -> f64 {
-        self
-    }
+    };
 }
+
+float_number!(f32, Float32Type);
+float_number!(f64, Float64Type);

@@ -129,7 +129,7 @@ impl Writer {
         let text = if !self.grows(25) && lateral.is_empty() {
             format!("{} {name}", self.random.word(&TABLES))
         } else {
-            match self.random.below(10) {
+            match self.random.below(14) {
                 0 => format!(
                     "{lateral}(VALUES ({}, 1, {}), (2, {}, 3)) {name} (x, y, z)",
                     self.value(seen),
@@ -138,6 +138,15 @@ impl Writer {
                 ),
                 1 => format!("unnest(ARRAY[{}, 2], ARRAY[{}]) WITH ORDINALITY {name} (x, y, z)", self.value(seen), self.leaf(seen)),
                 2 => format!("{lateral}(WITH w AS ({}) SELECT a.x, b.y, z FROM w a FULL JOIN w b USING (z)) {name}", self.query(3, seen)),
+                3 => {
+                    let limit = self.random.word(&["", "LIMIT 2", "OFFSET 1", "LIMIT 2 OFFSET 2"]);
+                    format!("{lateral}(SELECT x, y, z FROM ({}) s ORDER BY z - y, x, y, z {limit}) {name}", self.query(3, seen))
+                }
+                4 => format!("{lateral}(SELECT DISTINCT ON (y) * FROM ({}) s ORDER BY y, x DESC, z) {name}", self.query(3, seen)),
+                5 => {
+                    let step = format!("SELECT s.x, r.x::int, s.y FROM r JOIN {} s ON r.y = s.z", self.random.word(&TABLES));
+                    format!("{lateral}(WITH RECURSIVE r AS (({}) UNION {step}) TABLE r) {name}", self.query(3, seen))
+                }
                 _ => format!("{lateral}({}) {name}", self.query(3, seen)),
             }
         };

@@ -1,0 +1,111 @@
+//! LIMIT, OFFSET and FETCH FIRST.
+
+use std::sync::Arc;
+
+use common::error::Report;
+use common::sqlstate::SqlState;
+use common::types::Scalar;
+use datafusion::logical_expr::{Expr, Limit, LogicalPlan, lit};
+use functions::context::CastContext;
+use functions::error::FunctionError;
+use functions::resolve::{self, SortKey};
+use sqlparser::ast::{Expr as Tree, LimitClause, Query, Value};
+
+use super::Binder;
+use super::environment::Environment;
+use super::query::sorted;
+use super::relation::Relation;
+use super::subquery::at_sort;
+use crate::error::{BindError, Result};
+
+impl Binder<'_> {
+    /// LIMIT, OFFSET, FETCH FIRST.
+    pub(super) fn limit(&self, relation: Relation, query: &Query, env: &Environment<'_>) -> Result<Relation> {
+        let (mut limit, mut offset) = match &query.limit_clause {
+            None => (None, None),
+            Some(LimitClause::LimitOffset { limit, offset, .. }) => (limit.as_ref(), offset.as_ref().map(|o| &o.value)),
+            Some(LimitClause::OffsetCommaLimit { .. }) => {
+                let report = Report::new(SqlState::SYNTAX_ERROR, "LIMIT #,# syntax is not supported");
+                return Err(report.with_hint("Use separate LIMIT and OFFSET clauses.").into());
+            }
+        };
+        let with_ties = query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties);
+        let fetched = query.fetch.as_ref().map(crate::fetch_syntax::quantity).transpose()?;
+        if let Some(quantity) = &fetched {
+            limit = Some(quantity.as_ref());
+        }
+        if matches!(limit, Some(Tree::Value(v)) if v.value == Value::Null) {
+            if with_ties {
+                let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
+                return Err(BindError::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, message));
+            }
+            limit = None;
+        }
+        if matches!(offset, Some(Tree::Value(v)) if v.value == Value::Null) {
+            offset = None;
+        }
+        if limit.is_none() && offset.is_none() {
+            return Ok(relation);
+        }
+        let fetch = limit.map(|tree| self.row_count(tree, env, "LIMIT")).transpose()?;
+        let skip = offset.map(|tree| self.row_count(tree, env, "OFFSET")).transpose()?;
+        let is_computed = |count: &Option<Expr>| count.as_ref().is_some_and(|e| super::needs_plan(e) || e.contains_outer());
+        if with_ties || is_computed(&fetch) || is_computed(&skip) {
+            return self.limit_by_number(relation, fetch, skip, with_ties);
+        }
+        let plan = LogicalPlan::Limit(Limit { skip: skip.map(Box::new), fetch: fetch.map(Box::new), input: Arc::new(relation.plan) });
+        Ok(Relation { plan, columns: relation.columns })
+    }
+
+    /// A limit that is no plain number of rows: each row's number, or its rank among its equals, decides.
+    pub(crate) fn limit_by_number(&self, relation: Relation, fetch: Option<Expr>, skip: Option<Expr>, with_ties: bool) -> Result<Relation> {
+        let mut plan = relation.plan.clone();
+        let mut order = Vec::new();
+        let mut columns = relation.columns.clone();
+        for column in &mut columns {
+            if let Some((below, value, keys)) = at_sort(&relation.plan, &column.value.expr) {
+                (plan, order) = (below, keys);
+                column.value.expr = value;
+            }
+        }
+        if with_ties && order.is_empty() {
+            return Err(BindError::new(SqlState::SYNTAX_ERROR, "WITH TIES cannot be specified without ORDER BY clause"));
+        }
+        let keys: Vec<SortKey> = order.iter().map(super::row_order::key).collect();
+        let number = self.ranking("row_number", Vec::new(), keys.clone())?.expr;
+        let rank = if with_ties { self.ranking("rank", Vec::new(), keys)?.expr } else { number.clone() };
+        let column = |window: &Expr| Expr::Column(super::select::result_column(window));
+        let (number_column, rank_column) = (column(&number), column(&rank));
+        plan = super::select::window_plan(plan, vec![number, rank])?;
+        let first = match &skip {
+            Some(skip) => datafusion::logical_expr::when(skip.clone().is_null(), lit(0_i64)).otherwise(skip.clone())?,
+            None => lit(0_i64),
+        };
+        let in_type = |column: Expr| datafusion::logical_expr::cast(column, arrow::datatypes::DataType::Int64);
+        plan = super::relation::filter(plan, in_type(number_column).gt(first.clone()))?;
+        if let Some(fetch) = fetch {
+            let within = in_type(rank_column).lt_eq(first + fetch.clone());
+            plan = super::relation::filter(plan, fetch.is_null().or(within))?;
+        }
+        self.project(sorted(plan, order), columns)
+    }
+
+    pub(crate) fn row_count(&self, tree: &Tree, env: &Environment<'_>, what: &str) -> Result<Expr> {
+        let bound = self.expression(tree, env)?;
+        let cast = resolve::cast(&self.cx(), bound, Scalar::Int8.into(), CastContext::Assignment);
+        let cast = cast.map_err(|error| match error {
+            FunctionError::CannotCast { from, .. } => BindError::new(
+                SqlState::DATATYPE_MISMATCH,
+                format!("argument of {what} must be type bigint, not type {}", from.plain_name()),
+            ),
+            other => other.into(),
+        });
+        let cast = resolve::row_count(cast.map_err(|error| self.at_beginning(tree, error))?, what)?;
+        if cast.expr.is_volatile() {
+            // Once, and not for each row.
+            let once = self.only_column(super::relation::one_row(), cast)?;
+            return Ok(Expr::ScalarSubquery(super::outer_references::as_subquery(once.plan)));
+        }
+        Ok(cast.expr)
+    }
+}
