@@ -193,6 +193,11 @@ fn prepare(cx: &ExprContext<'_>, implementation: &Implementation, args: Vec<Type
                 let message = "key value must be scalar, not array, composite, or json".to_owned();
                 return Err(wrong(SqlState::INVALID_PARAMETER_VALUE, message));
             }
+            if matches!(arg.ty.scalar, Scalar::Date | Scalar::Timestamp | Scalar::Timestamptz) {
+                // As documents write them, whatever DateStyle says.
+                let string = crate::resolve::call(cx, document, vec![arg], false)?;
+                return crate::resolve::binary_operator(cx, "#>>", string, crate::literals::unknown_literal("{}".into()));
+            }
             coerce(cx, arg, Scalar::Text.into(), CastContext::Explicit)
         } else {
             let on_a_line = count == 1 && document == "to_json" && (arg.ty.is_array || arg.ty.scalar.is_row());

@@ -387,7 +387,7 @@ fn holds(op: &str, left: &Datum, right: &Datum, ty: SqlType) -> Result<bool, Val
     if let (Datum::Text(text), Datum::Text(pattern), true) = (left, right, op.contains('~')) {
         return crate::library::patterns::matches(op, text, pattern);
     }
-    let order = compare(left, right, ty).map_err(|e| ValueError::new(common::sqlstate::SqlState::INTERNAL_ERROR, e.to_string()))?;
+    let order = compare(left, right, ty)?;
     Ok(match op {
         "=" => order.is_eq(),
         "<>" => order.is_ne(),

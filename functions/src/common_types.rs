@@ -15,6 +15,11 @@ pub const CASE_WITH_ELSE: &str = "CASE/ELSE";
 /// first casts to it implicitly. All unknown is text. A modifier stays when all have it.
 pub fn common_type(cx: &ExprContext<'_>, exprs: &[TypedExpr], what: &str) -> Result<SqlType> {
     let _ = cx;
+    // Anonymous rows are of one type whatever their shapes: of several widths, nothing is known.
+    let width = |expr: &TypedExpr| expr.ty.row_definition().filter(|row| row.is_anonymous()).map(|row| row.attributes.len());
+    if exprs.iter().filter_map(width).min() != exprs.iter().filter_map(width).max() {
+        return Ok(Scalar::Record.into());
+    }
     let mut known = exprs.iter().filter(|e| !e.is_unknown()).map(|e| e.ty);
     let Some(first) = known.next() else { return Ok(Scalar::Text.into()) };
     if exprs.iter().all(|e| e.ty == first) {

@@ -182,7 +182,7 @@ fn extreme(call: &Call<'_>, args: &ScalarFunctionArgs, wanted: Ordering) -> Data
             }
             let value = cell(array, row, ty).map_err(raise_row)?;
             let better = match &best {
-                Some((_, before)) => compare(&value, before, ty)? == wanted,
+                Some((_, before)) => compare(&value, before, ty).map_err(raise)? == wanted,
                 None => true,
             };
             if better {
@@ -194,13 +194,11 @@ fn extreme(call: &Call<'_>, args: &ScalarFunctionArgs, wanted: Ordering) -> Data
 }
 
 /// The order of two values of a type.
-pub(crate) fn compare(a: &Datum, b: &Datum, ty: SqlType) -> DataFusionResult<Ordering> {
-    if !ty.is_array
-        && (ty.scalar.is_row() || matches!(ty.scalar, Scalar::Jsonb | Scalar::Bpchar | Scalar::Range(_) | Scalar::Multirange(_)))
-    {
+pub(crate) fn compare(a: &Datum, b: &Datum, ty: SqlType) -> Result<Ordering, types::error::ValueError> {
+    if ty.scalar.is_row() || matches!(ty.scalar, Scalar::Jsonb | Scalar::Bpchar | Scalar::Range(_) | Scalar::Multirange(_)) {
         let (mut x, mut y) = (Vec::new(), Vec::new());
-        write_key(a, ty, &mut x).map_err(raise)?;
-        write_key(b, ty, &mut y).map_err(raise)?;
+        write_key(a, ty, &mut x)?;
+        write_key(b, ty, &mut y)?;
         return Ok(x.cmp(&y));
     }
     Ok(a.sql_cmp(b))

@@ -204,6 +204,7 @@ fn in_bytes(expr: TypedExpr) -> TypedExpr {
 }
 
 /// A value of a Decimal128 as one of a Decimal256.
+#[inline]
 pub(crate) fn wide(unscaled: i128) -> i256 {
     if unscaled == Numeric::UNSCALED_NAN { i256::MAX } else { i256::from_i128(unscaled) }
 }

@@ -163,7 +163,7 @@ fn by_code_points(expr: TypedExpr) -> TypedExpr {
 
 fn keyed(left: TypedExpr, right: TypedExpr) -> Result<(TypedExpr, TypedExpr)> {
     let ty = left.ty;
-    let undefined = || FunctionError::UndefinedOperator(format!("{ty} = {ty}"));
+    let undefined = || FunctionError::Incomparable(ty.element());
     Ok((order_key(left).ok_or_else(undefined)?, order_key(right).ok_or_else(undefined)?))
 }
 

@@ -55,7 +55,8 @@ impl PhysicalOptimizerRule for ForgetOuterConstants {
 pub(crate) fn tells_too_much(node: &Arc<dyn ExecutionPlan>) -> bool {
     let has_constants = || node.children().first().is_some_and(|left| !left.equivalence_properties().constants().is_empty());
     if has_grouping_sets(node) {
-        return has_constants();
+        // Nor are two columns still equal when a set leaves one of them out.
+        return node.children().iter().any(|input| !input.equivalence_properties().eq_group().is_empty());
     }
     let hash = node.downcast_ref::<HashJoinExec>().map(|join| *join.join_type());
     let nested = || node.downcast_ref::<NestedLoopJoinExec>().map(|join| *join.join_type());

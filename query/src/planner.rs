@@ -176,6 +176,8 @@ fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
             rules.push(Arc::new(KeepWrittenSorts));
         }
         if is_last {
+            // Projections have moved since, and tell other things of their columns.
+            rules.push(Arc::new(SortWhereOrderIsLost));
             rules.push(Arc::new(PushIntoScatter));
         }
         rules.push(rule);

@@ -20,6 +20,8 @@ struct Level {
     /// A statement has begun here, whose FROM is a clause.
     is_statement: bool,
     in_from: bool,
+    /// Its source is like the right side of a join.
+    is_merge: bool,
     /// Where the next FROM item, or function of ROWS FROM, begins.
     item: Option<usize>,
     is_rows_from: bool,
@@ -66,7 +68,8 @@ fn edits(tokens: &[&Token]) -> Vec<(usize, usize, Vec<Token>)> {
             (Token::Comma, _) | (_, K::LATERAL) => level.item = Some(at + 1),
             (_, K::SELECT) => level = Level { is_statement: true, ..Level::default() },
             (_, K::UPDATE | K::DELETE) => level.is_statement = true,
-            (_, K::WHERE | K::GROUP | K::HAVING | K::ORDER | K::RETURNING | K::VALUES | K::SET) => level.in_from = false,
+            (_, K::WHERE | K::GROUP | K::HAVING | K::ORDER | K::RETURNING) => level.in_from = false,
+            (_, K::VALUES) if opens(at + 1) => level.in_from = false,
             (_, K::FROM) if level.is_statement && before(1) != K::DISTINCT && functions_at != Some(at + 1) => {
                 (level.in_from, level.item) = (true, Some(at + 1));
             }
@@ -83,15 +86,18 @@ fn edits(tokens: &[&Token]) -> Vec<(usize, usize, Vec<Token>)> {
                 edits.push((at, 0, vec![rows_from(), Token::LParen]));
                 level.closes_twice = Some(at + 1);
             }
-            (_, K::CROSS | K::NATURAL) if level.in_from => {
-                level.is_natural = true;
-                level.open_joins.iter_mut().for_each(|(_, needs_brackets)| *needs_brackets = true);
-            }
+            (_, K::CROSS | K::NATURAL) => level.is_natural = level.in_from,
             (_, K::JOIN) if level.in_from => {
                 level.item = Some(at + 1);
+                level.open_joins.iter_mut().for_each(|(_, needs_brackets)| *needs_brackets |= level.is_merge || level.is_natural);
                 if !std::mem::take(&mut level.is_natural) {
                     level.open_joins.push((at + 1, false));
                 }
+            }
+            (_, K::MERGE) if keyword(at + 1) == K::INTO => level.is_merge = true,
+            (_, K::USING) if level.is_merge && !level.in_from => {
+                (level.in_from, level.item) = (true, Some(at + 1));
+                level.open_joins.push((at + 1, false));
             }
             (_, K::ON | K::USING) => {
                 if let Some((right, true)) = level.open_joins.pop() {

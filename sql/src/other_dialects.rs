@@ -100,9 +100,6 @@ impl Visitor for Refusal {
         let place = match expr {
             Expr::Function(function) => of_call(function),
             Expr::Named { expr, .. } => Some(Place::Behind(expr.span().end, 0)),
-            Expr::Substring { shorthand: true, special: false, expr, substring_from: Some(_), .. } => {
-                Some(Place::Behind(expr.span().end, 0))
-            }
             Expr::TypedString(typed) if matches!(typed.value.value, sqlparser::ast::Value::Number(..)) => {
                 Some(Place::At(typed.value.span.start))
             }

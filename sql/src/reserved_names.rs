@@ -26,6 +26,8 @@ pub(crate) fn free_names(tokens: &mut [TokenWithSpan]) {
             // Of other databases.
             K::TOP | K::DIV | K::GLOB | K::MEMBER | K::MINUS | K::REGEXP | K::RLIKE | K::XOR | K::UNSIGNED | K::SIGNED => true,
             K::PIVOT | K::UNPIVOT | K::TRY_CAST | K::SAFE_CAST | K::TRY_CONVERT => true,
+            // Functions like others.
+            K::CEIL | K::FLOOR | K::SUBSTR | K::CONVERT => true,
             K::CUBE | K::ROLLUP | K::TRIM | K::UNNEST => *next != Token::LParen,
             // A label.
             K::TABLE | K::SELECT if keyword(before) == K::AS => {

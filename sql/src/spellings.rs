@@ -283,8 +283,9 @@ fn grouping_members(words: &mut Words<'_>) {
     if words.token(open) != Some(&Token::LParen) || open == 2 && !words.is(1, "sets") {
         return;
     }
-    let (mut members, mut start, mut depth) = (Vec::new(), words.places[open] + 1, 0_usize);
-    for at in start..words.tokens.len() {
+    let first = words.places[open] + 1;
+    let (mut members, mut start, mut depth) = (Vec::new(), first, 0_usize);
+    for at in first..words.tokens.len() {
         match words.tokens[at].token {
             Token::Comma if depth == 0 => members.push((std::mem::replace(&mut start, at + 1), at)),
             Token::RParen if depth == 0 => {

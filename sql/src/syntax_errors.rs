@@ -102,6 +102,14 @@ pub(crate) fn furthest_error(error: Option<ParserError>, parser: Parser<'_>, sou
                 (0..failed).any(|at| keyword_at(at, &[Keyword::FROM, Keyword::OVER])) && !keyword_at(failed - 1, &[Keyword::FROM]);
             return if has_query { tokens.get(failed + 1).map_or_else(|| at_end(source), |next| near(next, source)) } else { report };
         }
+        // `SELECT * FORM t`: the parser has taken the word for a label, which `t.*` may have.
+        if let [.., before, star, word] = &tokens[..failed]
+            && (before.token == Token::Comma || is_keyword(before, Keyword::SELECT))
+            && star.token == Token::Mul
+            && is_keyword(word, Keyword::NoKeyword)
+        {
+            return near(word, source);
+        }
         let mut open = Vec::new();
         for (at, token) in tokens.iter().enumerate().take(failed).skip(from) {
             match token.token {

@@ -18,8 +18,8 @@ use crate::text_output::{format_float4, format_float8};
 pub(crate) const MIN_SIGNIFICANT_DIGITS: i64 = 16;
 /// And at most so many after the point.
 pub(crate) const MAX_RESULT_SCALE: i64 = 1_000;
-/// `round` and `trunc` take scales up to this.
-const MAX_ROUND_SCALE: i64 = 2_000;
+/// `round` and `trunc` take scales as far as a numeric has digits, before and behind the point.
+const ROUND_SCALES: (i64, i64) = (-131_073, 16_383);
 /// The most digits before the point.
 pub(crate) const WHOLE_DIGITS_MAX: i64 = 131_072;
 /// Decimal digits in a digit of PostgreSQL's base.
@@ -352,12 +352,12 @@ fn cut(a: &Numeric, scale: i64, how: Cut) -> Result<Numeric, ValueError> {
 
 /// Rounds half away from zero to digits after the point, before it for a negative scale.
 pub fn round(a: &Numeric, scale: i32) -> Result<Numeric, ValueError> {
-    cut(a, i64::from(scale).clamp(-MAX_ROUND_SCALE, MAX_ROUND_SCALE), Cut::Round)
+    cut(a, i64::from(scale).clamp(ROUND_SCALES.0, ROUND_SCALES.1), Cut::Round)
 }
 
 /// Cuts digits off.
 pub fn trunc(a: &Numeric, scale: i32) -> Result<Numeric, ValueError> {
-    cut(a, i64::from(scale).clamp(-MAX_ROUND_SCALE, MAX_ROUND_SCALE), Cut::Truncate)
+    cut(a, i64::from(scale).clamp(ROUND_SCALES.0, ROUND_SCALES.1), Cut::Truncate)
 }
 
 /// The least whole number that is not less.

@@ -88,7 +88,9 @@ fn change(a: &str, path: &[Option<&str>], what: &Change, in_scalar: &str) -> Res
     if is_scalar(&value) {
         return Err(bad_argument(in_scalar));
     }
-    if !path.is_empty() {
+    // Where there is nothing to replace, the path is not looked at.
+    let is_idle = matches!(a, "[]" | "{}") && matches!(what, Change::Set { create: false, .. });
+    if !path.is_empty() && !is_idle {
         change_at(&mut value, path, 0, what)?;
     }
     Ok(value.to_text())

@@ -69,6 +69,7 @@ pub mod regexp;
 mod regexp_brackets;
 pub mod regexp_functions;
 mod regexp_parse;
+mod regexp_posix;
 mod regexp_syntax;
 pub mod settings_text;
 pub mod size_text;

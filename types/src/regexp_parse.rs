@@ -6,6 +6,7 @@
 use common::sqlstate::SqlState;
 
 use crate::error::ValueError;
+use crate::regexp_posix::{Flavor, as_advanced};
 use crate::regexp_syntax::{Node, character, class};
 
 /// Quantifiers count no further.
@@ -26,7 +27,7 @@ pub(crate) struct Options {
     /// The expression is plain text.
     pub(crate) literal: bool,
     /// A basic or extended expression of POSIX instead of an advanced one.
-    pub(crate) posix: bool,
+    pub(crate) posix: Option<Flavor>,
 }
 
 impl Options {
@@ -42,7 +43,8 @@ impl Options {
             'p' => (self.newline_stops, self.newline_anchors) = (true, false),
             'w' => (self.newline_stops, self.newline_anchors) = (false, true),
             'q' => self.literal = true,
-            'b' | 'e' => self.posix = true,
+            'b' => self.posix = Some(Flavor::Basic),
+            'e' => self.posix = Some(Flavor::Extended),
             _ => return false,
         }
         true
@@ -88,13 +90,13 @@ pub(crate) fn parse(text: &str, mut options: Options) -> Result<Parsed, ValueErr
     if let Some(after) = rest.strip_prefix("***") {
         match after.chars().next() {
             Some('=') => options.literal = true,
-            Some(':') => (options.literal, options.posix) = (false, false),
+            Some(':') => (options.literal, options.posix) = (false, None),
             _ => return Err(bad_quantifier()),
         }
         rest = &after[1..];
     }
     if !options.literal
-        && !options.posix
+        && options.posix.is_none()
         && let Some(after) = rest.strip_prefix("(?").filter(|after| after.starts_with(|c: char| c.is_ascii_alphabetic()))
     {
         let bad = || invalid("invalid embedded option");
@@ -108,10 +110,8 @@ pub(crate) fn parse(text: &str, mut options: Options) -> Result<Parsed, ValueErr
         let node = Node::Sequence(rest.chars().map(|c| Node::Atom(character(c))).collect());
         return Ok(Parsed { node, options, groups: 0 });
     }
-    if options.posix {
-        let message = "basic and extended regular expressions (options b and e) are not supported";
-        return Err(ValueError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-    }
+    let advanced = options.posix.map(|flavor| as_advanced(rest, flavor));
+    let rest = advanced.as_deref().unwrap_or(rest);
     let mut parser = Parser { rest, options, opened: 0, closed: Vec::new(), depth: 0, in_look: false };
     let node = parser.branches()?;
     if parser.rest.is_empty() { Ok(Parsed { node, options, groups: parser.opened }) } else { Err(unbalanced()) }

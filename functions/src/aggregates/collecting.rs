@@ -76,7 +76,7 @@ fn sort(plan: &Plan, rows: &mut [Vec<Datum>]) -> DataFusionResult<()> {
         }
         Ordering::Equal
     });
-    failure.map_or(Ok(()), Err)
+    failure.map_or(Ok(()), |error| Err(raise(error)))
 }
 
 /// The result over these rows.

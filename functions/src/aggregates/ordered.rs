@@ -32,7 +32,7 @@ fn make(shape: &Shape<'_>) -> Box<dyn RowState> {
         "percentile_cont" => Goal::Continuous,
         _ => Goal::Discrete,
     };
-    Box::new(Sorted { goal, fraction: Datum::Null, values: Vec::new() })
+    Box::new(Sorted { goal, ty: shape.result, fraction: Datum::Null, values: Vec::new() })
 }
 
 fn state_types(shape: &Shape<'_>) -> Vec<SqlType> {
@@ -50,6 +50,7 @@ enum Goal {
 #[derive(Debug)]
 struct Sorted {
     goal: Goal,
+    ty: SqlType,
     /// Which percentile; an array asks for several.
     fraction: Datum,
     values: Vec<Datum>,
@@ -94,7 +95,9 @@ impl Sorted {
         let mut best: (usize, &Datum) = (0, &Datum::Null);
         let mut start = 0;
         for end in 1..=self.values.len() {
-            if end == self.values.len() || self.values[end].sql_cmp(&self.values[start]).is_ne() {
+            if end == self.values.len()
+                || !crate::conditional::compare(&self.values[end], &self.values[start], self.ty).is_ok_and(|order| order.is_eq())
+            {
                 if end - start > best.0 {
                     best = (end - start, &self.values[start]);
                 }

@@ -8,6 +8,7 @@ use types::array;
 use types::error::ValueError;
 
 use super::table::{RowKind, Shape};
+use crate::conditional::compare;
 use crate::definition::fail;
 
 /// The running state of one aggregate over one group.
@@ -95,26 +96,28 @@ fn result_state(shape: &Shape<'_>) -> Vec<SqlType> {
     vec![shape.result]
 }
 
-type Step = fn(&Datum, &Datum) -> Option<Datum>;
+type Step = fn(&Datum, &Datum, SqlType) -> Option<Datum>;
 
 /// An aggregate that combines two values of its result type into one.
 #[derive(Debug)]
 struct Folded {
     step: Step,
+    ty: SqlType,
     value: Datum,
 }
 
 fn folded(shape: &Shape<'_>) -> Box<dyn RowState> {
     let step: Step = match shape.name {
-        "bool_and" | "every" => |a, b| if let (Datum::Bool(a), Datum::Bool(b)) = (a, b) { Some(Datum::Bool(*a && *b)) } else { None },
-        "bool_or" => |a, b| if let (Datum::Bool(a), Datum::Bool(b)) = (a, b) { Some(Datum::Bool(*a || *b)) } else { None },
-        "bit_and" => |a, b| bits(a, b, |x, y| x & y),
-        "bit_or" => |a, b| bits(a, b, |x, y| x | y),
-        "bit_xor" => |a, b| bits(a, b, |x, y| x ^ y),
-        "min" => |a, b| Some(if b.sql_cmp(a).is_lt() { b.clone() } else { a.clone() }),
-        _ => |a, b| Some(if b.sql_cmp(a).is_gt() { b.clone() } else { a.clone() }),
+        "bool_and" | "every" => |a, b, _| if let (Datum::Bool(a), Datum::Bool(b)) = (a, b) { Some(Datum::Bool(*a && *b)) } else { None },
+        "bool_or" => |a, b, _| if let (Datum::Bool(a), Datum::Bool(b)) = (a, b) { Some(Datum::Bool(*a || *b)) } else { None },
+        "bit_and" => |a, b, _| bits(a, b, |x, y| x & y),
+        "bit_or" => |a, b, _| bits(a, b, |x, y| x | y),
+        "bit_xor" => |a, b, _| bits(a, b, |x, y| x ^ y),
+        // Of equal values the last.
+        "min" => |a, b, ty| compare(b, a, ty).ok()?.is_le().then(|| b.clone()),
+        _ => |a, b, ty| compare(b, a, ty).ok()?.is_ge().then(|| b.clone()),
     };
-    Box::new(Folded { step, value: Datum::Null })
+    Box::new(Folded { step, ty: shape.result, value: Datum::Null })
 }
 
 fn bits(a: &Datum, b: &Datum, op: fn(i64, i64) -> i64) -> Option<Datum> {
@@ -132,7 +135,7 @@ impl RowState for Folded {
         let Some(value) = args.first().filter(|v| !v.is_null()) else { return Ok(()) };
         if self.value.is_null() {
             self.value = value.clone();
-        } else if let Some(next) = (self.step)(&self.value, value) {
+        } else if let Some(next) = (self.step)(&self.value, value, self.ty) {
             self.value = next;
         }
         Ok(())

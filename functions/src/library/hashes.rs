@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use common::datum::Datum;
 use common::types::{RangeKind, Scalar};
 use types::error::ValueError;
-use types::{hashing, json};
+use types::hashing;
 
 use crate::definition::{Args, Definition, row};
 
@@ -147,8 +147,6 @@ fn compare(args: &Args<'_>) -> Result<Ordering, ValueError> {
     Ok(match (a, b) {
         (Datum::Float4(a), Datum::Float8(_)) => Datum::Float8(f64::from(*a)).sql_cmp(b),
         (Datum::Float8(_), Datum::Float4(b)) => a.sql_cmp(&Datum::Float8(f64::from(*b))),
-        (Datum::Text(a), Datum::Text(b)) if args.ty(0).scalar == Scalar::Jsonb => json::compare(a, b)?,
-        (Datum::Text(a), Datum::Text(b)) if args.ty(0).scalar == Scalar::Bpchar => a.trim_end_matches(' ').cmp(b.trim_end_matches(' ')),
-        _ => a.sql_cmp(b),
+        _ => crate::conditional::compare(a, b, args.ty(0))?,
     })
 }

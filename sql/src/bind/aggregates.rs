@@ -79,8 +79,7 @@ impl Binder<'_> {
             } else {
                 call.args = if call.within_group {
                     let direct = env.inside(DIRECT_ARGUMENTS, false, false);
-                    let args = self.function_arguments(&list.args, &direct)?;
-                    args
+                    self.function_arguments(&list.args, &direct)?
                 } else {
                     self.function_arguments(&list.args, env)?
                 };

@@ -13,8 +13,8 @@ use functions::resolve::{self};
 use functions::routines::Routine;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{
-    BinaryOperator, CeilFloorKind, DateTimeField, DuplicateTreatment, Expr as Tree, Function, FunctionArg, FunctionArgExpr,
-    FunctionArgOperator, FunctionArgumentClause, FunctionArguments, ObjectName, TrimWhereField,
+    BinaryOperator, DataType, DateTimeField, DuplicateTreatment, Expr as Tree, Function, FunctionArg, FunctionArgExpr, FunctionArgOperator,
+    FunctionArgumentClause, FunctionArguments, ObjectName, TrimWhereField,
 };
 
 use super::Binder;
@@ -47,6 +47,16 @@ pub(crate) fn function_name(name: &ObjectName) -> Result<String> {
     }
 }
 
+/// Whether the server has a function of that name, of any kind, or a form that is written as a call.
+fn is_built_in(name: &str) -> bool {
+    let is_type = || common::types::SCALARS.iter().any(|row| row.3 == name);
+    resolve::function_exists(name)
+        || resolve::is_aggregate(name)
+        || resolve::is_window(name)
+        || matches!(name, "array" | "row" | "grouping" | ROW_VALUE)
+        || is_type()
+}
+
 /// `name(row)` is `(row).name` where there is no such function.
 fn field_by_call(name: &str, row: &TypedExpr) -> Result<Option<TypedExpr>> {
     // Rows become texts by casts that are written as such.
@@ -70,8 +80,8 @@ impl Binder<'_> {
         let name = match routines.first() {
             Some(routine) => routine.name.clone(),
             None => match function_name(&function.name) {
-                Ok(name) => name,
-                Err(_) => return Err(self.missing_function(function, env)?),
+                Ok(name) if is_built_in(&name) => name,
+                _ => return self.call_of_no_function(function, env),
             },
         };
         if let FunctionArguments::Subquery(query) = &function.args {
@@ -155,16 +165,41 @@ impl Binder<'_> {
         self.common_type(&trees.collect::<Option<Vec<_>>>()?, args, what).err()
     }
 
-    /// A function in a schema that has none of the name.
-    fn missing_function(&self, function: &Function, env: &Environment<'_>) -> Result<BindError> {
+    /// A call under a name that no function has: a column of its argument, a cast to a type that a user made, or an error.
+    fn call_of_no_function(&self, function: &Function, env: &Environment<'_>) -> Result<TypedExpr> {
         let parts = super::from_clause::name_parts(&function.name)?;
-        if let [.., schema, _] = parts.as_slice()
-            && !self.view.schema_exists(self.settings.schema_meant(schema))
-        {
-            return Ok(BindError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist")));
+        self.check_schema(&parts)?;
+        let given = match &function.args {
+            FunctionArguments::List(list) if list.args != [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)] => {
+                self.given(&list.args, env)?
+            }
+            _ => GivenArguments::positional(Vec::new()),
+        };
+        if let ([only], [], None) = (given.positional.as_slice(), given.named.as_slice(), &function.over) {
+            if let Some(field) = field_by_call(&parts.join("."), only)? {
+                return Ok(field);
+            }
+            if let Ok(named) = super::type_name::named_type(&DataType::Custom(function.name.clone(), Vec::new()), &self.settings)
+                && (only.is_unknown() || only.ty.scalar.category() == 'S' || only.ty.without_typmod() == named.ty.without_typmod())
+                && named.ty.row_definition().is_none()
+            {
+                return self.in_domain(self.cast_to(only.clone(), named.ty)?, &named, only.is_unknown());
+            }
         }
-        let types: Vec<String> = self.given_arguments(function, env)?.positional.iter().map(|arg| arg.ty.plain_name()).collect();
-        Ok(FunctionError::UndefinedFunction(format!("{}({})", parts.join("."), types.join(", "))).into())
+        Err(FunctionError::UndefinedFunction(given.shown(&parts)).into())
+    }
+
+    /// 3F000 for a name in a schema that is not there.
+    fn check_schema(&self, name: &[String]) -> Result<()> {
+        match name {
+            [.., schema, _]
+                if !matches!(schema.as_str(), "pg_catalog" | "information_schema")
+                    && !self.view.schema_exists(self.settings.schema_meant(schema)) =>
+            {
+                Err(BindError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist")))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Arguments of a plain call.
@@ -278,7 +313,7 @@ impl Binder<'_> {
         Ok(TypedExpr::new(placeholder(SET, at), ty).collated(collation))
     }
 
-    /// EXTRACT, POSITION, SUBSTRING, TRIM, OVERLAY, CEIL, FLOOR, IS NORMALIZED.
+    /// EXTRACT, POSITION, SUBSTRING, TRIM, OVERLAY, IS NORMALIZED.
     pub(crate) fn special_call(&self, tree: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
         let bind = |tree: &Tree| self.expression(tree, env);
         let (name, args) = match tree {
@@ -289,10 +324,8 @@ impl Binder<'_> {
                 };
                 ("extract", vec![resolve::unknown_literal(field), bind(expr)?])
             }
-            Tree::Ceil { expr, field } => ("ceil", self.rounding(expr, field, env)?),
-            Tree::Floor { expr, field } => ("floor", self.rounding(expr, field, env)?),
             Tree::Position { expr, r#in } => ("position", vec![bind(r#in)?, bind(expr)?]),
-            Tree::Substring { expr, substring_from, substring_for, shorthand, .. } => {
+            Tree::Substring { expr, substring_from, substring_for, .. } => {
                 let mut args = vec![bind(expr)?];
                 match (substring_from, substring_for) {
                     (Some(from), length) => {
@@ -305,7 +338,7 @@ impl Binder<'_> {
                     }
                     (None, None) => {}
                 }
-                (if *shorthand { "substr" } else { "substring" }, args)
+                ("substring", args)
             }
             Tree::Trim { trim_where, trim_what, expr, trim_characters } => {
                 let name = match trim_where {
@@ -334,7 +367,7 @@ impl Binder<'_> {
             other => return Err(BindError::unsupported(format!("the expression {other}"))),
         };
         // The grammar means the server's own function.
-        let is_plain = matches!(tree, Tree::Ceil { .. } | Tree::Floor { .. } | Tree::Substring { special: true, .. });
+        let is_plain = matches!(tree, Tree::Substring { special: true, .. });
         resolve::call(&self.cx(), name, args, false).map_err(|error| {
             let report = error.report();
             let message = match is_plain {
@@ -345,13 +378,6 @@ impl Binder<'_> {
             };
             self.at_beginning(tree, Report { message, ..report }.into())
         })
-    }
-
-    fn rounding(&self, expr: &Tree, field: &CeilFloorKind, env: &Environment<'_>) -> Result<Vec<TypedExpr>> {
-        match field {
-            CeilFloorKind::DateTimeField(DateTimeField::NoDateTime) => Ok(vec![self.expression(expr, env)?]),
-            _ => Err(BindError::unsupported("rounding to a unit")),
-        }
     }
 }
 

@@ -151,17 +151,17 @@ impl Binder<'_> {
     }
 }
 
-/// The branches' columns have the same names: when DataFusion finds that one branch is empty, it takes the other for the whole. A chain of unions becomes a
-/// single one: thousands of them are as deep as two.
+/// The branches' columns have the union's names, which have no qualifier: when DataFusion finds that one branch is empty, it takes the other for the whole.
+/// A chain of unions becomes a single one: thousands of them are as deep as two.
 pub(super) fn union(left: LogicalPlan, others: impl IntoIterator<Item = LogicalPlan>, all: bool) -> Result<LogicalPlan> {
-    let mut branches = match union_below(&left, all) {
-        Some(union) => union.inputs.clone(),
-        None => vec![Arc::new(left)],
+    let (schema, mut branches, first) = match union_below(&left, all) {
+        Some(union) => (Arc::clone(&union.schema), union.inputs.clone(), None),
+        None => (Arc::clone(left.schema()), Vec::new(), Some(left)),
     };
-    for other in others {
-        let names = branches[0].schema().fields().iter().map(|field| field.name());
-        let renamed = other.schema().columns().into_iter().zip(names).map(|(column, name)| Expr::Column(column).alias(name)).collect();
-        branches.push(Arc::new(LogicalPlan::Projection(Projection::try_new(renamed, Arc::new(other))?)));
+    for branch in first.into_iter().chain(others) {
+        let names = schema.fields().iter().map(|field| field.name());
+        let renamed = branch.schema().columns().into_iter().zip(names).map(|(column, name)| Expr::Column(column).alias(name)).collect();
+        branches.push(Arc::new(LogicalPlan::Projection(Projection::try_new(renamed, Arc::new(branch))?)));
     }
     Ok(LogicalPlan::Union(Union::try_new_with_loose_types(branches)?))
 }

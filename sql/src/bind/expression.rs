@@ -127,8 +127,6 @@ impl Binder<'_> {
             Tree::Array(_) => Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"[\"")),
             Tree::CompoundFieldAccess { root, access_chain } => self.access(root, access_chain, env),
             Tree::Extract { .. }
-            | Tree::Ceil { .. }
-            | Tree::Floor { .. }
             | Tree::Position { .. }
             | Tree::Substring { .. }
             | Tree::Trim { .. }

@@ -17,7 +17,6 @@ use sqlparser::ast::{Expr as Tree, FunctionArg, FunctionArgExpr, FunctionArgumen
 
 use super::Binder;
 use super::environment::{Collected, Environment};
-use super::query::{constant, output_by_number};
 use super::relation::Output;
 use super::scope::{Scope, folded};
 use super::select::{SET, placeholders, replace_placeholders, result_column};
@@ -254,17 +253,12 @@ impl Binder<'_> {
                 return Ok(places);
             }
             Tree::Nested(inner) => return self.group_key(inner, outputs, env, grouping),
-            tree if constant(tree).is_some() => {
-                output_by_number(outputs, tree, "GROUP BY").map_err(|e| self.at_beginning(tree, e))?.value.clone()
-            }
-            Tree::Identifier(ident) if env.scope.column(&folded(ident))?.is_none() => {
-                let name = folded(ident);
-                match outputs.iter().find(|o| o.name == name) {
-                    Some(output) => output.value.clone(),
-                    None => self.expression(tree, &env.inside("GROUP BY", false, false))?,
-                }
-            }
-            tree => self.listed_or_new(tree, &Environment { sets_allowed: true, ..env.inside("GROUP BY", false, false) })?,
+            // A column of FROM comes before an output of its name.
+            Tree::Identifier(ident) if env.scope.column(&folded(ident))?.is_some() => self.expression(tree, env)?,
+            tree => match self.output_meant(tree, "GROUP BY", outputs)? {
+                Some(at) => outputs[at].value.clone(),
+                None => self.listed_or_new(tree, &Environment { sets_allowed: true, ..env.inside("GROUP BY", false, false) })?,
+            },
         };
         let holds_aggregate = value.expr.exists(|e| Ok(matches!(e, Expr::Column(c) if c.relation.is_none())))?;
         if holds_aggregate {

@@ -5,11 +5,14 @@ use datafusion::logical_expr::{Expr, LogicalPlan, SortExpr};
 use functions::collation::Derivation;
 use functions::resolve::{self, SortKey};
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::Distinct as DistinctTree;
+use sqlparser::ast::{Distinct as DistinctTree, Expr as Tree};
 
 use super::Binder;
+use super::expression::unnested;
+use super::query::constant;
 use super::query::sorted;
 use super::relation::{Output, Relation, filter};
+use super::scope::folded;
 use super::select::{Expressions, OrderItem};
 use crate::error::{BindError, Result};
 
@@ -74,6 +77,25 @@ impl Binder<'_> {
         Ok(relation)
     }
 
+    /// The output column that an item of a clause means by its number or its name; `None` for any other expression.
+    pub(super) fn output_meant(&self, tree: &Tree, clause: &str, outputs: &[Output]) -> Result<Option<usize>> {
+        let refused = |code, message: String| Err(self.at_beginning(unnested(tree), BindError::new(code, message)));
+        if let Some(written) = constant(unnested(tree)) {
+            return match written.parse::<i32>().map(|number| (number, usize::try_from(number))) {
+                Ok((_, Ok(place))) if (1..=outputs.len()).contains(&place) => Ok(Some(place - 1)),
+                Ok((number, _)) => refused(SqlState::INVALID_COLUMN_REFERENCE, format!("{clause} position {number} is not in select list")),
+                Err(_) => refused(SqlState::SYNTAX_ERROR, format!("non-integer constant in {clause}")),
+            };
+        }
+        let Tree::Identifier(ident) = unnested(tree) else { return Ok(None) };
+        let name = folded(ident);
+        let first = outputs.iter().position(|output| output.name == name);
+        if first.is_some_and(|at| outputs.iter().any(|other| other.name == name && other.value != outputs[at].value)) {
+            return refused(SqlState::AMBIGUOUS_COLUMN, format!("{clause} \"{name}\" is ambiguous"));
+        }
+        Ok(first)
+    }
+
     fn order_keys(&self, outputs: &[Output], order: &[OrderPlace]) -> Result<Vec<SortKey>> {
         let key = |&(at, descending, nulls_first): &OrderPlace| {
             Ok(SortKey { expr: resolve::sort_key_expr(&self.cx(), outputs[at].value.clone())?, descending, nulls_first })
@@ -108,8 +130,8 @@ impl Binder<'_> {
 
     /// The first row, in the order of ORDER BY, of each set of rows with equal ON values.
     fn distinct_on(&self, relation: Relation, on: &[usize], order: &[OrderPlace]) -> Result<Relation> {
-        let leading = order.iter().take(on.len()).all(|(at, ..)| on.contains(at));
-        if !leading {
+        let leading = order.iter().take_while(|(at, ..)| on.contains(at)).count();
+        if leading < order.len() && !on.iter().all(|key| order[..leading].iter().any(|(at, ..)| at == key)) {
             let message = "SELECT DISTINCT ON expressions must match initial ORDER BY expressions";
             return Err(BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
         }

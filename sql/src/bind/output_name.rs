@@ -22,10 +22,7 @@ fn strong(expr: &Expr) -> Option<String> {
         Expr::Nested(inner) | Expr::Collate { expr: inner, .. } => return strong(inner),
         Expr::Subquery(query) => return query_name(query.body.as_ref()),
         Expr::Extract { .. } => "extract".into(),
-        Expr::Ceil { .. } => "ceil".into(),
-        Expr::Floor { .. } => "floor".into(),
         Expr::Position { .. } => "position".into(),
-        Expr::Substring { shorthand: true, .. } => "substr".into(),
         Expr::Substring { .. } => "substring".into(),
         Expr::Overlay { .. } => "overlay".into(),
         Expr::Trim { trim_where, .. } => match trim_where {

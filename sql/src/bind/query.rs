@@ -235,11 +235,9 @@ impl Binder<'_> {
         let scope = Scope { tables: vec![super::scope::ScopeTable { name: "*VALUES*".to_owned(), columns, ..Default::default() }] };
         let mut keys = Vec::new();
         for item in order_expressions(order)? {
-            let value = match unnested(&item.expr) {
-                tree if constant(tree).is_some() => {
-                    output_by_number(&relation.columns, tree, "ORDER BY").map_err(|e| self.at_beginning(tree, e))?.value.clone()
-                }
-                tree => self.expression(tree, &Environment::new(&scope, env.outer, env.ctes, "ORDER BY"))?,
+            let value = match self.output_meant(&item.expr, "ORDER BY", &relation.columns)? {
+                Some(at) => relation.columns[at].value.clone(),
+                None => self.expression(&item.expr, &Environment::new(&scope, env.outer, env.ctes, "ORDER BY"))?,
             };
             keys.push(self.sort_expr(value, item)?);
         }
@@ -251,17 +249,13 @@ impl Binder<'_> {
         let Some(order) = order else { return Ok(relation) };
         let mut keys = Vec::new();
         for item in order_expressions(order)? {
-            let column = match unnested(&item.expr) {
-                tree if constant(tree).is_some() => {
-                    output_by_number(&relation.columns, tree, "ORDER BY").map_err(|e| self.at_beginning(tree, e))?
+            let column = match (self.output_meant(&item.expr, "ORDER BY", &relation.columns)?, unnested(&item.expr)) {
+                (Some(at), _) => &relation.columns[at],
+                (None, Tree::Identifier(ident)) => {
+                    let message = format!("column \"{}\" does not exist", folded(ident));
+                    return Err(self.error_at(ident, BindError::new(SqlState::UNDEFINED_COLUMN, message)));
                 }
-                Tree::Identifier(ident) => {
-                    let name = folded(ident);
-                    relation.columns.iter().find(|c| c.name == name).ok_or_else(|| {
-                        self.error_at(ident, BindError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist")))
-                    })?
-                }
-                tree => return Err(self.at_beginning(tree, invalid_set_order())),
+                (None, tree) => return Err(self.at_beginning(tree, invalid_set_order())),
             };
             keys.push(self.sort_expr(column.value.clone(), item)?);
         }
@@ -415,18 +409,6 @@ pub(crate) fn constant(tree: &Tree) -> Option<String> {
         },
         _ => None,
     }
-}
-
-/// The output column that ORDER BY and GROUP BY mean by a constant.
-pub(crate) fn output_by_number<'o>(columns: &'o [Output], tree: &Tree, clause: &str) -> Result<&'o Output> {
-    let Some(place) = constant(tree).and_then(|number| number.parse::<i32>().ok()) else {
-        return Err(BindError::new(SqlState::SYNTAX_ERROR, format!("non-integer constant in {clause}")));
-    };
-    usize::try_from(place)
-        .ok()
-        .and_then(|place| place.checked_sub(1))
-        .and_then(|at| columns.get(at))
-        .ok_or_else(|| BindError::new(SqlState::INVALID_COLUMN_REFERENCE, format!("{clause} position {place} is not in select list")))
 }
 
 /// A query in parentheses with the clauses that stand behind these: they are its own.

@@ -7,7 +7,7 @@ use common::sqlstate::SqlState;
 use functions::resolve;
 use sqlparser::ast::{
     Cte as CteTree, Ident, JoinOperator, ObjectName, Query, Select, SetExpr, SetOperator, SetQuantifier, TableFactor, TableWithJoins,
-    Visit, With, visit_relations,
+    Visit, Visitor, With,
 };
 
 use super::Binder;
@@ -67,11 +67,43 @@ pub(crate) fn names(part: &impl Visit, name: &str) -> bool {
 }
 
 fn reference(part: &impl Visit, name: &str) -> Option<Ident> {
-    visit_relations(part, |relation| match named(relation, name) {
-        Some(ident) => ControlFlow::Break(ident.clone()),
-        None => ControlFlow::Continue(()),
-    })
-    .break_value()
+    part.visit(&mut FirstReference { name, hidden: 0 }).break_value()
+}
+
+/// Stops at a relation of a name, but not where an inner WITH gives the name another meaning.
+struct FirstReference<'n> {
+    name: &'n str,
+    /// How many of the queries around the place do so.
+    hidden: usize,
+}
+
+impl Visitor for FirstReference<'_> {
+    type Break = Ident;
+
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Ident> {
+        if let Some((with, at)) = definition(query, self.name) {
+            if !with.recursive {
+                with.cte_tables[..=at].iter().try_for_each(|cte| cte.query.visit(self))?;
+            }
+            self.hidden += 1;
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, query: &Query) -> ControlFlow<Ident> {
+        self.hidden -= usize::from(definition(query, self.name).is_some());
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_relation(&mut self, relation: &ObjectName) -> ControlFlow<Ident> {
+        named(relation, self.name).filter(|_| self.hidden == 0).cloned().map_or(ControlFlow::Continue(()), ControlFlow::Break)
+    }
+}
+
+/// The WITH clause of a query and the place in it, if it defines the name.
+fn definition<'q>(query: &'q Query, name: &str) -> Option<(&'q With, usize)> {
+    let with = query.with.as_ref()?;
+    Some((with, with.cte_tables.iter().position(|cte| folded(&cte.alias.name) == name)?))
 }
 
 fn named<'r>(relation: &'r ObjectName, name: &str) -> Option<&'r Ident> {
@@ -152,11 +184,10 @@ impl Search<'_, '_> {
     }
 
     fn query(&mut self, query: &Query, place: Place) -> Result<()> {
-        let inner = query.with.iter().flat_map(|with| &with.cte_tables);
-        if inner.clone().any(|cte| folded(&cte.alias.name) == self.name) {
+        if definition(query, self.name).is_some() {
             return Ok(());
         }
-        for cte in inner {
+        for cte in query.with.iter().flat_map(|with| &with.cte_tables) {
             self.query(&cte.query, place)?;
         }
         self.body(&query.body, place)?;

@@ -37,6 +37,13 @@ impl GivenArguments {
         Self { positional, named: Vec::new(), variadic: false }
     }
 
+    /// The call of a function of that name, as messages show it.
+    pub(super) fn shown(&self, name: &[String]) -> String {
+        let positional = self.positional.iter().map(|arg| arg.ty.plain_name());
+        let named = self.named.iter().map(|(name, arg)| format!("{name} => {}", arg.ty.plain_name()));
+        format!("{}({})", name.join("."), positional.chain(named).collect::<Vec<_>>().join(", "))
+    }
+
     /// In the order of the parameters of one of the server's own functions; whether the keyword VARIADIC was there.
     pub(crate) fn arranged(self, name: &str) -> Result<(Vec<TypedExpr>, bool)> {
         if self.named.is_empty() {
@@ -96,11 +103,14 @@ impl Binder<'_> {
         let names: Vec<&str> = given.named.iter().map(|(name, _)| name.as_str()).collect();
         let parts = super::from_clause::name_parts(name)?;
         let own = if let [name] = parts.as_slice() { Some(name.as_str()) } else { None };
-        let shown = || {
-            let positional = given.positional.iter().map(|arg| arg.ty.plain_name());
-            let named = given.named.iter().map(|(name, arg)| format!("{name} => {}", arg.ty.plain_name()));
-            format!("function {}({})", parts.join("."), positional.chain(named).collect::<Vec<_>>().join(", "))
+        // A function hides the server's own of the same arguments where the search path has pg_catalog behind its schema.
+        let path = &self.settings.search_path;
+        let before = &path[..path.iter().position(|schema| schema == "pg_catalog").unwrap_or(0)];
+        let takes = |routine: &Arc<Routine>| {
+            routine.parameters.iter().map(|p| p.ty.clone()).eq(types.iter().map(|ty| RoutineType::Value(ty.without_typmod())))
         };
+        let own = own.filter(|name| !self.settings.routines.named(before, None, name).iter().any(takes));
+        let shown = || format!("function {}", given.shown(&parts));
         let (routine, places, spreads) = match routines::choose(&self.cx(), routines, own, &types, &names, given.variadic) {
             Chosen::Routine { routine, places, spreads } => (routine, places, spreads),
             Chosen::BuiltIn => return Ok(None),
@@ -159,16 +169,14 @@ impl Binder<'_> {
     }
 
     fn function_of_row(&self, row: TypedExpr, name: &Ident, env: &Environment<'_>) -> Result<Option<TypedExpr>> {
-        let name = ObjectName::from(vec![name.clone()]);
+        let (function, name) = (folded(name), ObjectName::from(vec![name.clone()]));
         let routines = self.routines(&name)?;
-        if routines.is_empty() {
-            return Ok(None);
+        if let Ok(Some(call)) = self.routine_call(&routines, &name, &GivenArguments::positional(vec![row.clone()]), None) {
+            return self.routine_value(call, env).map(Some);
         }
-        match self.routine_call(&routines, &name, &GivenArguments::positional(vec![row]), None) {
-            Ok(Some(call)) => self.routine_value(call, env).map(Some),
-            // None of them takes such a row.
-            Ok(None) | Err(_) => Ok(None),
-        }
+        // Rows become texts by casts that are written as such.
+        let is_cast = row.ty.scalar.is_row() && common::types::SCALARS.iter().any(|ty| ty.3 == function);
+        Ok(resolve::call(&self.cx(), &function, vec![row], false).ok().filter(|_| !is_cast))
     }
 
     /// The value of a call in an expression.

@@ -15,7 +15,7 @@ use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Window};
 use functions::resolve::{self, AggregateCall};
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{
-    Distinct as DistinctTree, Expr as Tree, Ident, ObjectName, OrderBy, OrderByExpr, Select, SelectItem, SelectItemQualifiedWildcardKind,
+    Distinct as DistinctTree, Expr as Tree, Ident, ObjectName, OrderBy, Select, SelectItem, SelectItemQualifiedWildcardKind,
 };
 
 use super::Binder;
@@ -23,7 +23,7 @@ use super::ctes::Ctes;
 use super::environment::{Collected, Environment};
 use super::expression::unnested;
 use super::grouping::Grouping;
-use super::query::{constant, direction, order_expressions, output_by_number};
+use super::query::{direction, order_expressions};
 use super::relation::{Output, Relation, filter};
 use super::row_order::{called, tells_order};
 use super::scope::{Scope, ScopeColumn, folded};
@@ -202,7 +202,7 @@ impl Binder<'_> {
         if let Some(order) = order {
             for item in order_expressions(order)? {
                 let (descending, nulls_first) = direction(item)?;
-                let bound = self.order_item(item, &outputs, env)?;
+                let bound = self.order_item(&item.expr, "ORDER BY", &outputs, env)?;
                 let ty = type_of_item(&bound, &outputs);
                 resolve::check_order(ty).map_err(|error| self.at_beginning(&item.expr, error.into()))?;
                 if matches!((&bound, &select.distinct), (OrderItem::Value(_), Some(DistinctTree::Distinct))) {
@@ -215,12 +215,7 @@ impl Binder<'_> {
         let mut distinct_on = Vec::new();
         if let Some(DistinctTree::On(trees)) = &select.distinct {
             for tree in trees {
-                let item = OrderByExpr {
-                    expr: tree.clone(),
-                    options: sqlparser::ast::OrderByOptions { sort: None, nulls_first: None },
-                    with_fill: None,
-                };
-                distinct_on.push(match self.order_item(&item, &outputs, env)? {
+                distinct_on.push(match self.order_item(tree, "DISTINCT ON", &outputs, env)? {
                     OrderItem::Output(at) => outputs[at].value.clone(),
                     OrderItem::Value(value) => value,
                 });
@@ -337,27 +332,11 @@ impl Binder<'_> {
     }
 
     /// An ORDER BY item means an output column by name or number, or else an expression over the rows.
-    fn order_item(&self, item: &OrderByExpr, outputs: &[Output], env: &Environment<'_>) -> Result<OrderItem> {
-        match unnested(&item.expr) {
-            tree if constant(tree).is_some() => {
-                let found = output_by_number(outputs, tree, "ORDER BY").map_err(|e| self.at_beginning(tree, e))?;
-                let at = outputs.iter().position(|o| std::ptr::eq(o, found)).unwrap_or(0);
-                return Ok(OrderItem::Output(at));
-            }
-            Tree::Identifier(ident) => {
-                let name = folded(ident);
-                let mut named = outputs.iter().enumerate().filter(|(_, o)| o.name == name);
-                if let Some((at, first)) = named.next() {
-                    if named.any(|(_, other)| other.value != first.value) {
-                        let error = BindError::new(SqlState::AMBIGUOUS_COLUMN, format!("ORDER BY \"{name}\" is ambiguous"));
-                        return Err(self.error_at(ident, error));
-                    }
-                    return Ok(OrderItem::Output(at));
-                }
-            }
-            _ => {}
+    fn order_item(&self, tree: &Tree, clause: &str, outputs: &[Output], env: &Environment<'_>) -> Result<OrderItem> {
+        if let Some(at) = self.output_meant(tree, clause, outputs)? {
+            return Ok(OrderItem::Output(at));
         }
-        let value = self.listed_or_new(&item.expr, env)?;
+        let value = self.listed_or_new(tree, env)?;
         // The same expression as an output column: that column.
         let is_same = |o: &Output| o.value.expr == value.expr && o.value.collation == value.collation;
         match outputs.iter().position(is_same) {

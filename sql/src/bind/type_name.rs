@@ -179,7 +179,8 @@ fn built_in(name: &DataType) -> Result<SqlType> {
 
 fn unknown(name: &str) -> BindError {
     /// Types that PostgreSQL has.
-    const MISSING: [&str; 8] = ["tsvector", "tsquery", "regconfig", "regdictionary", "xml", "aclitem", "refcursor", "cstring"];
+    const MISSING: [&str; 10] =
+        ["int2vector", "oidvector", "tsvector", "tsquery", "regconfig", "regdictionary", "xml", "aclitem", "refcursor", "cstring"];
     if MISSING.contains(&name) {
         return BindError::unsupported(format!("the type {name}"));
     }

@@ -43,6 +43,13 @@ fn inputs(values: &[ArrayRef]) -> DataFusionResult<&ArrayRef> {
     values.first().ok_or_else(|| internal("a total has one argument"))
 }
 
+/// The argument, with NULLs where a filter does not hold.
+fn wanted(values: &[ArrayRef], filter: Option<&BooleanArray>) -> DataFusionResult<ArrayRef> {
+    let Some(filter) = filter else { return inputs(values).cloned() };
+    let holds = filter.nulls().map_or_else(|| filter.values().clone(), |known| known.inner() & filter.values());
+    Ok(arrow::compute::nullif(inputs(values)?, &BooleanArray::new(!&holds, None))?)
+}
+
 fn state_columns(states: &[ArrayRef]) -> DataFusionResult<(&ArrayRef, &Int64Array)> {
     let [sums, counts] = states else { return Err(internal("a total's state has two columns")) };
     Ok((sums, counts.as_primitive::<Int64Type>()))
@@ -151,16 +158,19 @@ impl<N: Number> GroupsAccumulator for TotalGroups<N> {
         total_num_groups: usize,
     ) -> DataFusionResult<()> {
         self.resize(total_num_groups);
-        let Self { plan, sums, counts } = self;
-        N::each(inputs(values)?, |row, value| {
-            if opt_filter.is_some_and(|filter| filter.is_null(row) || !filter.value(row)) {
-                return Ok(());
-            }
-            let group = group_indices[row];
-            sums[group] = sums[group].plus(value).ok_or_else(|| overflow(plan))?;
-            counts[group] += 1;
-            Ok(())
-        })
+        let (sums, counts) = (self.sums.as_mut_slice(), self.counts.as_mut_slice());
+        // The innermost loop of most aggregations: no call, and no error to carry.
+        let added = N::each(
+            &wanted(values, opt_filter)?,
+            #[inline(always)]
+            move |row, value| {
+                let group = group_indices[row];
+                sums[group] = sums[group].plus(value).ok_or(())?;
+                counts[group] += 1;
+                Ok(())
+            },
+        );
+        added.map_err(|()| overflow(&self.plan))
     }
 
     fn evaluate(&mut self, emit_to: EmitTo) -> DataFusionResult<ArrayRef> {
@@ -191,14 +201,11 @@ impl<N: Number> GroupsAccumulator for TotalGroups<N> {
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], opt_filter: Option<&BooleanArray>) -> DataFusionResult<Vec<ArrayRef>> {
-        let input = inputs(values)?;
+        let input = &wanted(values, opt_filter)?;
         let mut sums = vec![N::default(); input.len()];
         let mut counts = vec![0; input.len()];
         N::each(input, |row, value| {
-            if !opt_filter.is_some_and(|filter| filter.is_null(row) || !filter.value(row)) {
-                sums[row] = value;
-                counts[row] = 1;
-            }
+            (sums[row], counts[row]) = (value, 1);
             Ok::<(), DataFusionError>(())
         })?;
         let valid = NullBuffer::new_valid(sums.len());

@@ -34,15 +34,19 @@ fn each_of<T: ArrowPrimitiveType, N, E>(
     mut take: impl FnMut(usize, N) -> Result<(), E>,
 ) -> Result<(), E> {
     let array = array.as_primitive::<T>();
-    match array.nulls() {
-        None => array.values().iter().enumerate().try_for_each(|(row, value)| take(row, convert(*value))),
-        Some(nulls) => nulls.valid_indices().try_for_each(|row| take(row, convert(array.value(row)))),
+    let nulls = array.nulls();
+    for (row, value) in array.values().iter().enumerate() {
+        if nulls.is_none_or(|nulls| nulls.is_valid(row)) {
+            take(row, convert(*value))?;
+        }
     }
+    Ok(())
 }
 
 impl Number for i128 {
     const NAN: Option<Self> = Some(Self::MAX);
 
+    #[inline]
     fn plus(self, other: Self) -> Option<Self> {
         if self == Self::MAX || other == Self::MAX { Self::NAN } else { self.checked_add(other) }
     }
@@ -77,6 +81,7 @@ impl Number for i128 {
 impl Number for i256 {
     const NAN: Option<Self> = Some(Self::MAX);
 
+    #[inline]
     fn plus(self, other: Self) -> Option<Self> {
         if self == Self::MAX || other == Self::MAX { Self::NAN } else { self.checked_add(other) }
     }

@@ -236,12 +236,10 @@ impl Writer<'_, '_> {
         let part = |tree: &Tree| self.expression(tree, level, indent);
         let (name, given): (&str, Vec<&Tree>) = match tree {
             Tree::Extract { expr, .. } => ("extract", vec![expr]),
-            Tree::Ceil { expr, .. } => ("ceil", vec![expr]),
-            Tree::Floor { expr, .. } => ("floor", vec![expr]),
             Tree::Position { expr, r#in } => ("position", vec![r#in, expr]),
-            Tree::Substring { expr, substring_from, substring_for, shorthand, .. } => {
+            Tree::Substring { expr, substring_from, substring_for, .. } => {
                 let args = std::iter::once(expr).chain(substring_from).chain(substring_for).map(AsRef::as_ref).collect();
-                (if *shorthand { "substr" } else { "substring" }, args)
+                ("substring", args)
             }
             Tree::Trim { trim_where, trim_what, expr, trim_characters } => {
                 let name = match trim_where {
@@ -278,7 +276,7 @@ impl Writer<'_, '_> {
             }
             Tree::Position { .. } => format!("POSITION(({}) IN ({}))", text(1), text(0)),
             // A pattern is an argument like others.
-            Tree::Substring { special: false, shorthand: false, .. } if args.get(1).is_some_and(|from| from.ty != Scalar::Text.into()) => {
+            Tree::Substring { special: false, .. } if args.get(1).is_some_and(|from| from.ty != Scalar::Text.into()) => {
                 let length = args.get(2).map(|length| format!(" FOR {}", length.text)).unwrap_or_default();
                 format!("SUBSTRING({} FROM {}{length})", text(0), text(1))
             }
