@@ -9,8 +9,9 @@ use std::sync::Arc;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{Expr, Filter, LogicalPlan};
+use datafusion::logical_expr::{Expr, Filter, LogicalPlan, lit};
 use datafusion::optimizer::push_down_filter::PushDownFilter;
+use datafusion::optimizer::simplify_expressions::simplify_predicates;
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
 use crate::apply::Apply;
@@ -32,7 +33,11 @@ impl OptimizerRule for PlaceFilters {
         if !matches!(plan, LogicalPlan::Filter(_)) {
             return PushDownFilter::new().rewrite(plan, config);
         }
-        let (conditions, input) = stacked(plan);
+        let (mut conditions, input) = stacked(plan);
+        // DataFusion would make FALSE of `x = 1 AND x = 3`, which names no column.
+        if simplify_predicates(conditions.clone())?.contains(&lit(false)) {
+            conditions = vec![lit(false)];
+        }
         let (moving, staying): (Vec<Expr>, Vec<Expr>) = conditions.into_iter().partition(|condition| may_pass(condition, &input));
         let below = match Apply::of(&input) {
             _ if moving.is_empty() => input,
