@@ -37,6 +37,8 @@ pub enum CatalogError {
     Discarded,
     #[error("the catalog is out of object ids")]
     OutOfIds,
+    #[error("composite type {0} cannot be made a member of itself")]
+    MemberOfItself(String),
 }
 
 impl SqlError for CatalogError {
@@ -53,6 +55,7 @@ impl SqlError for CatalogError {
             Self::TooSlow(_) => SqlState::CONNECTION_FAILURE,
             Self::Malformed(_) => SqlState::INTERNAL_ERROR,
             Self::Storage { .. } => SqlState::IO_ERROR,
+            Self::MemberOfItself(_) => SqlState::INVALID_TABLE_DEFINITION,
             Self::OutOfIds => SqlState::PROGRAM_LIMIT_EXCEEDED,
         }
     }

@@ -607,7 +607,7 @@ fn apply_to_types(next: &mut Contents, change: &Change) -> Result<(), CatalogErr
         Change::AlterType(ty) => {
             require(next.types.contains_key(&ty.oid), ty.oid)?;
             put_type(next, ty)?;
-            row_types::take_on(next, ty);
+            row_types::take_on(next, ty)?;
         }
         Change::DropType(oid) => {
             next.types.remove(oid).ok_or(CatalogError::MissingObject(*oid))?;
@@ -636,7 +636,7 @@ fn alter_table(next: &mut Contents, names: &mut Names, table: &Table) -> Result<
     // Which indexes it has is for the changes of indexes to say.
     next.tables.insert(table.oid, Arc::new(Table { indexes: old.indexes.clone(), ..table.clone() }));
     if let Some(ty) = row_types::of_table(next, table) {
-        row_types::take_on(next, &ty);
+        row_types::take_on(next, &ty)?;
     }
     Ok(())
 }

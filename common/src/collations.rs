@@ -27,6 +27,9 @@ pub struct CollationDefinition {
     pub locale: Option<String>,
     /// Whether only texts of the same bytes are equal.
     pub is_deterministic: bool,
+    /// Whether only `A` to `Z` are letters, as in `C`.
+    #[serde(default)]
+    pub is_ascii: bool,
 }
 
 impl CollationDefinition {
@@ -72,8 +75,9 @@ static BUILT_IN: LazyLock<BuiltIn> = LazyLock::new(|| {
     let by_bytes = by_bytes.into_iter().map(|(oid, name)| (oid, name.to_owned(), None));
     let locales = include_str!("icu_locales.txt").split_whitespace();
     let by_rules = (FIRST_LOCALE_OID..).zip(locales).map(|(oid, tag)| (oid, format!("{tag}-x-icu"), Some(tag.to_owned())));
-    let define = |(oid, name, locale)| {
-        Collation::intern(CollationDefinition { oid: Oid(oid), schema: PG_CATALOG, name, locale, is_deterministic: true })
+    let define = |(oid, name, locale): (u32, String, _)| {
+        let is_ascii = matches!(name.as_str(), "C" | "POSIX" | "ucs_basic");
+        Collation::intern(CollationDefinition { oid: Oid(oid), schema: PG_CATALOG, name, locale, is_deterministic: true, is_ascii })
     };
     let all: Vec<Collation> = by_bytes.chain(by_rules).map(define).collect();
     let by_name = all.iter().map(|collation| (collation.definition().name.as_str(), *collation)).collect();

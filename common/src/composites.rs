@@ -16,9 +16,11 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::collations::Collation;
 use crate::datum::Datum;
 use crate::ids::Oid;
 use crate::interned::{Definition, Fnv, Interned, Pool};
+use crate::ranges::RangeKind;
 use crate::row::{RowError, RowReader, encode_values};
 use crate::type_aliases::TypeAlias;
 use crate::types::{SCALARS, Scalar, SqlType};
@@ -40,6 +42,9 @@ pub struct Attribute {
     pub domain: Option<Oid>,
     /// Values keep a place for it, which is NULL.
     pub dropped: bool,
+    /// The collation of its texts, if it is not the database's.
+    #[serde(default)]
+    pub collation: Option<Collation>,
 }
 
 /// A definition.
@@ -59,7 +64,7 @@ pub type RowType = Interned<RowDefinition>;
 impl RowDefinition {
     /// The shape of an anonymous row.
     pub fn anonymous(columns: impl IntoIterator<Item = (String, SqlType)>) -> Self {
-        let attribute = |(name, ty)| Attribute { name, ty, domain: None, dropped: false };
+        let attribute = |(name, ty)| Attribute { name, ty, domain: None, dropped: false, collation: None };
         let attributes = columns.into_iter().map(attribute).collect();
         Self { oid: RECORD, array_oid: RECORD_ARRAY, name: "record".into(), display_name: "record".into(), attributes }
     }
@@ -103,7 +108,7 @@ impl Definition for RowDefinition {
     fn hash_all(&self, hasher: &mut Fnv) {
         (self.oid, self.array_oid, &self.name, &self.display_name).hash(hasher);
         for attribute in &self.attributes {
-            (&attribute.name, attribute.ty, version_of(attribute.ty), attribute.ty.typmod, attribute.domain, attribute.dropped)
+            (&attribute.name, attribute.ty, version_of(attribute.ty), attribute.collation, attribute.domain, attribute.dropped)
                 .hash(hasher);
         }
     }
@@ -127,6 +132,8 @@ pub fn version_of(ty: SqlType) -> (u64, u64) {
     let scalar = match ty.scalar {
         Scalar::Enum(of) => of.fingerprint(),
         Scalar::Row(of) => of.fingerprint(),
+        Scalar::Array(of) => of.fingerprint(),
+        Scalar::Range(RangeKind::Made(of)) | Scalar::Multirange(RangeKind::Made(of)) => of.fingerprint(),
         _ => 0,
     };
     (scalar, ty.alias.map_or(0, TypeAlias::fingerprint))
@@ -178,15 +185,15 @@ pub fn decode_record(bytes: &[u8]) -> Result<Vec<(SqlType, Datum)>, RowError> {
 
 /// A type by its oid, among those that the server is born with and those that were interned.
 fn type_of(oid: Oid) -> Option<SqlType> {
-    let is_array = |array: Oid| array == oid;
-    if let Some(found) = SqlType::from_oid(oid) {
-        return Some(found);
-    }
-    if let Some(of) = crate::enums::EnumType::newest(oid) {
-        return Some(SqlType { is_array: is_array(of.definition().array_oid), ..Scalar::Enum(of).into() });
-    }
-    let of = RowType::newest(oid)?;
-    Some(SqlType { is_array: is_array(of.definition().array_oid), ..Scalar::Row(of).into() })
+    let is_it = |scalar: &Scalar| scalar.oid() == oid || scalar.array_oid() == oid;
+    let ranges = || {
+        Interned::newest(oid).map(RangeKind::Made).and_then(|kind| [Scalar::Range(kind), Scalar::Multirange(kind)].into_iter().find(is_it))
+    };
+    SqlType::from_oid(oid).or_else(|| {
+        let scalar = Interned::newest(oid).map(Scalar::Enum).or_else(|| Interned::newest(oid).map(Scalar::Row));
+        let scalar = scalar.or_else(ranges).or_else(|| Interned::newest(oid).map(Scalar::Array))?;
+        Some(SqlType { is_array: scalar.array_oid() == oid, ..scalar.into() })
+    })
 }
 
 /// The types that the server is born with by their oids.

@@ -15,6 +15,10 @@ use crate::ids::Oid;
 pub trait Definition: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The identifier of the type and of its arrays' type.
     fn oids(&self) -> (Oid, Oid);
+    /// Those of other types that it defines.
+    fn further_oids(&self) -> Vec<Oid> {
+        Vec::new()
+    }
     /// The name as SQL writes it.
     fn display_name(&self) -> &str;
     /// Feeds everything that tells the definition from others.
@@ -68,8 +72,7 @@ impl<D: Definition> Interned<D> {
                 }
             }
         };
-        known.newest.insert(oid, found);
-        known.newest.insert(array_oid, found);
+        known.newest.extend([oid, array_oid].into_iter().chain(found.definition().further_oids()).map(|oid| (oid, found)));
         found
     }
 

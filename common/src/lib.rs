@@ -20,6 +20,7 @@ pub mod ids;
 pub mod interned;
 pub mod interval;
 pub mod numeric;
+pub mod ranges;
 pub mod row;
 pub mod simulation;
 pub mod sqlstate;

@@ -114,7 +114,14 @@ pub fn decode_array(element: SqlType, bytes: &[u8]) -> Result<Array, RowError> {
     Array::new(reader.dimensions, elements).ok_or(RowError::Malformed("array shape"))
 }
 
-fn encode_value(ty: SqlType, value: &Datum, out: &mut Vec<u8>) -> Result<(), RowError> {
+/// Reads what [`encode_value`] wrote from the beginning of bytes; answers how many it took too.
+pub(crate) fn decode_value(ty: SqlType, bytes: &[u8]) -> Result<(Datum, usize), RowError> {
+    let mut reader = RowReader::of_columns(0, bytes)?;
+    Ok((reader.read(ty)?.to_datum(ty)?, bytes.len() - reader.rest.len()))
+}
+
+/// Appends a value that is not NULL.
+pub(crate) fn encode_value(ty: SqlType, value: &Datum, out: &mut Vec<u8>) -> Result<(), RowError> {
     match value {
         Datum::Null => {}
         Datum::Bool(v) => out.push(u8::from(*v)),
@@ -302,6 +309,7 @@ impl<'a> RowReader<'a> {
             Scalar::Numeric => Field::Numeric(self.take_bytes()?),
             Scalar::Bytea | byte_form!() => Field::Bytea(self.take_bytes()?),
             Scalar::Record | Scalar::Row(_) => Field::Bytea(self.take_bytes()?),
+            Scalar::Array(_) => Field::Array(self.take_bytes()?),
             Scalar::Void => Field::Null,
             Scalar::Text
             | Scalar::Varchar

@@ -1,12 +1,15 @@
-//! Domains, and types of ranges that users make: names for values whose form the server was born with.
+//! Domains: names for the values of another type.
 
 use std::hash::Hash;
 use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 
+use crate::collations::Collation;
+use crate::composites::version_of;
 use crate::ids::Oid;
 use crate::interned::{Definition, Fnv, Interned, Pool};
+use crate::types::SqlType;
 
 /// A definition.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -20,6 +23,9 @@ pub struct AliasDefinition {
     pub of_arrays: bool,
     /// The type that clients are told: for a domain that which it is made over.
     pub told: Oid,
+    /// The collation of its texts, if it is not the database's.
+    #[serde(default)]
+    pub collation: Option<Collation>,
 }
 
 /// An interned definition.
@@ -35,7 +41,7 @@ impl Definition for AliasDefinition {
     }
 
     fn hash_all(&self, hasher: &mut Fnv) {
-        (self.oid, self.array_oid, &self.name, &self.display_name, self.of_arrays, self.told).hash(hasher);
+        (self.oid, self.array_oid, &self.name, &self.display_name, self.of_arrays, self.told, self.collation).hash(hasher);
     }
 
     fn is_same(&self, other: &Self) -> bool {
@@ -44,6 +50,37 @@ impl Definition for AliasDefinition {
 
     fn pool() -> &'static Pool<Self> {
         static POOL: LazyLock<Pool<AliasDefinition>> = LazyLock::new(Pool::default);
+        &POOL
+    }
+}
+
+/// A domain over arrays, as the type of an array's elements: the one way to have arrays in an array.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct InnerArrays {
+    pub domain: TypeAlias,
+    /// The type of the arrays, without an alias.
+    pub base: SqlType,
+}
+
+impl Definition for InnerArrays {
+    fn oids(&self) -> (Oid, Oid) {
+        self.domain.definition().oids()
+    }
+
+    fn display_name(&self) -> &str {
+        &self.domain.definition().display_name
+    }
+
+    fn hash_all(&self, hasher: &mut Fnv) {
+        (self.domain.fingerprint(), self.base, version_of(self.base)).hash(hasher);
+    }
+
+    fn is_same(&self, other: &Self) -> bool {
+        (self.domain.fingerprint(), self.base, version_of(self.base)) == (other.domain.fingerprint(), other.base, version_of(other.base))
+    }
+
+    fn pool() -> &'static Pool<Self> {
+        static POOL: LazyLock<Pool<InnerArrays>> = LazyLock::new(Pool::default);
         &POOL
     }
 }

@@ -9,7 +9,7 @@
 //! | text, varchar, bpchar, name, "char", json, jsonb, jsonpath, unknown | Utf8 | bpchar is blank-padded; jsonb and jsonpath are canonical text |
 //! | bytea | Binary | |
 //! | record, row types | Binary | see [`crate::composites`] |
-//! | timetz, inet, cidr, macaddr, macaddr8, pg_lsn, tid, xid8, ranges, multiranges | Binary | byte order is their order (numrange: but for display scales); see the crate `types` |
+//! | timetz, inet, cidr, macaddr, macaddr8, pg_lsn, tid, xid8, ranges, multiranges | Binary | byte order is their order (but see [`crate::ranges`]); see the crate `types` |
 //! | point, lseg, box, path, polygon, line, circle; pg_snapshot | Binary | the wire form; without an order |
 //! | money | Int64 | hundredths |
 //! | bit, varbit | Utf8 | of 0 and 1 |
@@ -30,10 +30,13 @@ use std::sync::Arc;
 use arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
 use serde::{Deserialize, Serialize};
 
+use crate::collations::Collation;
 use crate::composites::RowType;
 use crate::enums::EnumType;
 use crate::ids::Oid;
-use crate::type_aliases::TypeAlias;
+use crate::interned::Interned;
+use crate::ranges::RangeKind;
+use crate::type_aliases::{InnerArrays, TypeAlias};
 
 /// A scalar type of PostgreSQL.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -112,6 +115,8 @@ pub enum Scalar {
     /// The same by its older name.
     TxidSnapshot,
     Money,
+    /// Only in the type of an array whose elements are arrays; [`SqlType::element`] tells theirs.
+    Array(Interned<InnerArrays>),
 }
 
 /// The types of geometry.
@@ -160,67 +165,6 @@ macro_rules! object_name {
             | $crate::types::Scalar::Regoperator
             | $crate::types::Scalar::Regcollation
     };
-}
-
-/// The range types.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub enum RangeKind {
-    Int4,
-    Int8,
-    Num,
-    Ts,
-    Tstz,
-    Date,
-    /// The following are what CREATE TYPE … AS RANGE makes types of; in those over whole numbers and dates no value has a next one.
-    Float8,
-    Text,
-    Time,
-    PlainInt4,
-    PlainInt8,
-    PlainDate,
-}
-
-impl RangeKind {
-    /// All of them.
-    pub const ALL: [Self; 12] = [
-        Self::Int4,
-        Self::Int8,
-        Self::Num,
-        Self::Ts,
-        Self::Tstz,
-        Self::Date,
-        Self::Float8,
-        Self::Text,
-        Self::Time,
-        Self::PlainInt4,
-        Self::PlainInt8,
-        Self::PlainDate,
-    ];
-
-    /// Whether PostgreSQL has no such type until a user makes one.
-    pub fn is_made(self) -> bool {
-        matches!(self, Self::Float8 | Self::Text | Self::Time | Self::PlainInt4 | Self::PlainInt8 | Self::PlainDate)
-    }
-
-    /// The type of the values in a range.
-    pub fn element(self) -> Scalar {
-        match self {
-            Self::Int4 | Self::PlainInt4 => Scalar::Int4,
-            Self::Int8 | Self::PlainInt8 => Scalar::Int8,
-            Self::Num => Scalar::Numeric,
-            Self::Ts => Scalar::Timestamp,
-            Self::Tstz => Scalar::Timestamptz,
-            Self::Date | Self::PlainDate => Scalar::Date,
-            Self::Float8 => Scalar::Float8,
-            Self::Text => Scalar::Text,
-            Self::Time => Scalar::Time,
-        }
-    }
-
-    /// Whether each value has a next one.
-    pub fn is_discrete(self) -> bool {
-        matches!(self, Self::Int4 | Self::Int8 | Self::Date)
-    }
 }
 
 /// A type of a column or an expression: a scalar or an array of it, with PostgreSQL's type modifier (-1 for none).
@@ -296,18 +240,6 @@ pub const SCALARS: &[ScalarRow] = &[
     (Scalar::Range(RangeKind::Ts), 3908, 3909, "tsrange", "tsrange", -1, 'R', false),
     (Scalar::Range(RangeKind::Tstz), 3910, 3911, "tstzrange", "tstzrange", -1, 'R', false),
     (Scalar::Range(RangeKind::Date), 3912, 3913, "daterange", "daterange", -1, 'R', false),
-    (Scalar::Range(RangeKind::Float8), 8900, 8901, "range_of_float8", "range_of_float8", -1, 'R', false),
-    (Scalar::Range(RangeKind::Text), 8902, 8903, "range_of_text", "range_of_text", -1, 'R', false),
-    (Scalar::Range(RangeKind::Time), 8904, 8905, "range_of_time", "range_of_time", -1, 'R', false),
-    (Scalar::Multirange(RangeKind::Float8), 8906, 8907, "multirange_of_float8", "multirange_of_float8", -1, 'R', false),
-    (Scalar::Multirange(RangeKind::Text), 8908, 8909, "multirange_of_text", "multirange_of_text", -1, 'R', false),
-    (Scalar::Multirange(RangeKind::Time), 8910, 8911, "multirange_of_time", "multirange_of_time", -1, 'R', false),
-    (Scalar::Range(RangeKind::PlainInt4), 8912, 8913, "range_of_int4", "range_of_int4", -1, 'R', false),
-    (Scalar::Range(RangeKind::PlainInt8), 8914, 8915, "range_of_int8", "range_of_int8", -1, 'R', false),
-    (Scalar::Range(RangeKind::PlainDate), 8916, 8917, "range_of_date", "range_of_date", -1, 'R', false),
-    (Scalar::Multirange(RangeKind::PlainInt4), 8918, 8919, "multirange_of_int4", "multirange_of_int4", -1, 'R', false),
-    (Scalar::Multirange(RangeKind::PlainInt8), 8920, 8921, "multirange_of_int8", "multirange_of_int8", -1, 'R', false),
-    (Scalar::Multirange(RangeKind::PlainDate), 8922, 8923, "multirange_of_date", "multirange_of_date", -1, 'R', false),
     (Scalar::Range(RangeKind::Int8), 3926, 3927, "int8range", "int8range", -1, 'R', false),
     (Scalar::Multirange(RangeKind::Int4), 4451, 6150, "int4multirange", "int4multirange", -1, 'R', false),
     (Scalar::Multirange(RangeKind::Num), 4532, 6151, "nummultirange", "nummultirange", -1, 'R', false),
@@ -340,64 +272,63 @@ pub const SCALARS: &[ScalarRow] = &[
 ];
 
 impl Scalar {
-    /// What is known of a type that the server is born with.
-    fn row(self) -> &'static ScalarRow {
-        SCALARS.iter().find(|row| row.0 == self).expect("every scalar has a row in SCALARS; a test checks it")
+    /// What pg_type tells of it.
+    fn row(self) -> ScalarRow {
+        macro_rules! made {
+            ($of:expr, $width:expr, $category:expr) => {
+                (self, $of.oid.0, $of.array_oid.0, &$of.name, &$of.display_name, $width, $category, false)
+            };
+        }
+        match self {
+            Self::Enum(ty) => made!(ty.definition(), 4, 'E'),
+            Self::Row(ty) => made!(ty.definition(), -1, if ty.definition().is_anonymous() { 'P' } else { 'C' }),
+            Self::Range(RangeKind::Made(ty)) => made!(ty.definition().range, -1, 'R'),
+            Self::Multirange(RangeKind::Made(ty)) => made!(ty.definition().multirange, -1, 'R'),
+            Self::Array(ty) => made!(ty.definition().domain.definition(), -1, 'A'),
+            _ => *SCALARS.iter().find(|row| row.0 == self).expect("every other scalar has a row in SCALARS; a test checks it"),
+        }
     }
 
     /// The type's identifier in pg_type.
     pub fn oid(self) -> Oid {
-        match self {
-            Self::Enum(ty) => ty.definition().oid,
-            Self::Row(ty) => ty.definition().oid,
-            _ => Oid(self.row().1),
-        }
+        Oid(self.row().1)
     }
 
     /// The identifier of the array type over this type; 0 where there is none.
     pub fn array_oid(self) -> Oid {
-        match self {
-            Self::Enum(ty) => ty.definition().array_oid,
-            Self::Row(ty) => ty.definition().array_oid,
-            _ => Oid(self.row().2),
-        }
+        Oid(self.row().2)
     }
 
     /// pg_type.typname.
     pub fn internal_name(self) -> &'static str {
-        match self {
-            Self::Enum(ty) => &ty.definition().name,
-            Self::Row(ty) => &ty.definition().name,
-            _ => self.row().3,
-        }
+        self.row().3
     }
 
     /// pg_type.typlen.
     pub fn width(self) -> i16 {
-        match self {
-            Self::Enum(_) => 4,
-            Self::Row(_) => -1,
-            _ => self.row().5,
-        }
+        self.row().5
     }
 
     /// pg_type.typcategory.
     pub fn category(self) -> char {
-        match self {
-            Self::Enum(_) => 'E',
-            Self::Row(ty) if ty.definition().is_anonymous() => 'P',
-            Self::Row(_) => 'C',
-            _ => self.row().6,
-        }
+        self.row().6
     }
 
     /// pg_type.typispreferred.
     pub fn is_preferred(self) -> bool {
-        !matches!(self, Self::Enum(_) | Self::Row(_)) && self.row().7
+        self.row().7
     }
-}
 
-impl Scalar {
+    /// Whether it carries a definition, and is none of [`SCALARS`].
+    pub fn is_made(self) -> bool {
+        matches!(self, Self::Enum(_) | Self::Row(_) | Self::Array(_)) || matches!(self.range_kind(), Some(RangeKind::Made(_)))
+    }
+
+    /// Which ranges its values are, or are made of.
+    pub fn range_kind(self) -> Option<RangeKind> {
+        if let Self::Range(kind) | Self::Multirange(kind) = self { Some(kind) } else { None }
+    }
+
     /// Whether values are rows.
     pub fn is_row(self) -> bool {
         matches!(self, Self::Record | Self::Row(_))
@@ -444,16 +375,27 @@ impl SqlType {
 
     /// The array type over this type; the modifier is the elements'.
     pub fn array_of(element: Self) -> Self {
-        Self { is_array: true, ..element.without_alias_of_arrays() }
+        match element.alias.filter(|_| element.is_domain_over_arrays()) {
+            Some(domain) => {
+                let scalar = Scalar::Array(Interned::intern(InnerArrays { domain, base: element.without_alias() }));
+                Self { is_array: true, ..scalar.into() }
+            }
+            None => Self { is_array: true, ..element },
+        }
     }
 
     /// The type of an array's elements; the type itself when it is no array.
     pub fn element(self) -> Self {
-        if self.is_vector() { self.scalar.into() } else { Self { is_array: false, ..self.without_alias_of_arrays() } }
+        match self.scalar {
+            Scalar::Array(of) => Self { alias: Some(of.definition().domain), ..of.definition().base },
+            _ if self.is_vector() => self.scalar.into(),
+            _ => Self { is_array: false, alias: self.alias.filter(|_| !self.is_domain_over_arrays()), ..self },
+        }
     }
 
-    fn without_alias_of_arrays(self) -> Self {
-        Self { alias: self.alias.filter(|alias| !alias.definition().of_arrays), ..self }
+    /// Whether the values are arrays that have a name of their own, and so can be elements of arrays.
+    pub fn is_domain_over_arrays(self) -> bool {
+        self.alias.is_some_and(|alias| alias.definition().of_arrays)
     }
 
     /// The type that the server was born with, of the same values.
@@ -463,7 +405,12 @@ impl SqlType {
 
     /// The domain or the like that the values are of, or the type of arrays of it.
     pub fn alias_oid(self) -> Option<Oid> {
-        self.alias.map(|_| self.oid())
+        (self.alias.is_some() || matches!(self.scalar, Scalar::Array(_))).then(|| self.oid())
+    }
+
+    /// The collation that its domain gives to texts, if that is not the database's.
+    pub fn domain_collation(self) -> Option<Collation> {
+        self.alias?.definition().collation
     }
 
     /// The identifier that clients are told: values of a domain are what it is made over.
@@ -558,7 +505,7 @@ impl SqlType {
                 _ => DataType::Binary,
             },
             Scalar::Bytea | byte_form!() => DataType::Binary,
-            Scalar::Record | Scalar::Row(_) => DataType::Binary,
+            Scalar::Record | Scalar::Row(_) | Scalar::Array(_) => DataType::Binary,
             Scalar::Uuid => DataType::FixedSizeBinary(16),
             Scalar::Date => DataType::Date32,
             Scalar::Time => DataType::Time64(TimeUnit::Microsecond),
@@ -594,11 +541,7 @@ impl SqlType {
         if let Some((_, _, name)) = self.vector() {
             return name.to_owned();
         }
-        let base = match self.scalar {
-            Scalar::Enum(ty) => &ty.definition().display_name,
-            Scalar::Row(ty) => &ty.definition().display_name,
-            scalar => scalar.row().4,
-        };
+        let base = self.scalar.row().4;
         let mut name = match (self.scalar, self.typmod) {
             (Scalar::Varchar | Scalar::Bpchar, n) if n >= 4 => format!("{base}({})", n - 4),
             (Scalar::Bpchar, _) => "bpchar".to_owned(),

@@ -9,6 +9,7 @@ use crate::collations::Collation;
 use crate::composites::{RowType, relation_of_row_type};
 use crate::enums::EnumType;
 use crate::ids::Oid;
+use crate::ranges::{RangeKind, RangeType};
 use crate::type_aliases::TypeAlias;
 use crate::types::{Scalar, SqlType};
 
@@ -42,6 +43,9 @@ pub enum UserTypeKind {
     Enum(EnumType),
     Domain(Domain),
     Composite(RowType),
+    Range(RangeType),
+    /// It comes and goes with the type of its ranges.
+    Multirange(RangeType),
 }
 
 /// A type that a user made.
@@ -61,6 +65,8 @@ impl UserType {
             UserTypeKind::Enum(ty) => Scalar::Enum(*ty).into(),
             UserTypeKind::Domain(domain) => SqlType { alias: domain.alias, ..domain.base },
             UserTypeKind::Composite(ty) => Scalar::Row(*ty).into(),
+            UserTypeKind::Range(ty) => Scalar::Range(RangeKind::Made(*ty)).into(),
+            UserTypeKind::Multirange(ty) => Scalar::Multirange(RangeKind::Made(*ty)).into(),
         }
     }
 

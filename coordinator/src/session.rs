@@ -10,7 +10,7 @@ use common::datum::Datum;
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid, Timestamp};
 use common::sqlstate::SqlState;
-use common::types::{Scalar, SqlType};
+use common::types::SqlType;
 use datafusion::physical_plan::ExecutionPlan;
 use functions::context::SessionSettings;
 use parking_lot::Mutex;
@@ -501,7 +501,7 @@ impl Session {
     pub fn current_types(&self, types: &[SqlType]) -> Vec<SqlType> {
         let view = self.view();
         let current = |ty: &SqlType| {
-            let is_made = matches!(ty.scalar, Scalar::Enum(_) | Scalar::Row(_)) || ty.alias.is_some();
+            let is_made = ty.scalar.is_made() || ty.alias.is_some();
             let newest = if is_made { view.state().user_types().value_type(ty.oid()) } else { None };
             newest.map_or(*ty, |newest| SqlType { typmod: ty.typmod, ..newest })
         };

@@ -164,6 +164,9 @@ pub(crate) fn resolve(cx: &ExprContext<'_>, mut call: AggregateCall) -> Result<R
             };
             Ok(Resolved { function: function(), args: vec![key], distinct: false, result, shown })
         }
+        Implementation::Rows(_) if matches!(&*call.name, "min" | "max") && collation.rules().is_some() => {
+            Err(FunctionError::Unsupported(format!("{} of arrays in the order of a locale", call.name)))
+        }
         Implementation::Rows(kind) => {
             let mut order = if kind.ordered { call.order_by } else { Vec::new() };
             let distinct = call.distinct && kind.counts_duplicates;

@@ -1,25 +1,31 @@
 //! Arrays as the syntax knows them: `ARRAY[…]`, subscripts, `= ANY`, `<> ALL`, and the keyword VARIADIC.
 
 use std::borrow::Cow;
+use std::collections::HashSet;
+use std::sync::Arc;
 
 use common::array::Array;
+use common::columns::cell;
 use common::datum::Datum;
 use common::types::{Scalar, SqlType};
-use datafusion::logical_expr::Expr;
+use datafusion::arrow::array::{Array as _, AsArray, BooleanArray};
+use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::expr::InList;
+use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
 use types::array;
 use types::error::ValueError;
 
 use crate::casts::{canonical, coerce};
 use crate::collation::{common_collation, of_call};
 use crate::common_types::{common_type, of_two};
-use crate::conditional::compare;
+
 use crate::context::{CastContext, ExprContext};
-use crate::definition::{ArgType, Args, Definition, fail, row};
-use crate::error::{FunctionError, Result};
+use crate::definition::{ArgType, Args, Call, Definition, columns, fail, row};
+use crate::error::{FunctionError, Result, internal, raise, raise_row};
+use crate::keys::write_key_by;
 use crate::library::figure_parts;
 use crate::literals::{constant, fold, literal};
-use crate::registry::call_hidden;
+use crate::registry::{call_collated, call_hidden};
 use crate::resolution::{Selection, select_operator, type_word};
 use crate::resolve::binary_operator;
 use crate::typed_expr::TypedExpr;
@@ -36,7 +42,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
     for op in ELEMENT_OPERATORS {
         for quantifier in ["any", "all"] {
             let signature = format!("{quantifier} {op}(any,anyarray) bool");
-            out.push(row(&signature, quantified).nullable().hidden());
+            out.push(columns(&signature, quantified).nullable().hidden());
         }
     }
     out
@@ -71,7 +77,7 @@ pub fn array_constructor(cx: &ExprContext<'_>, elements: Vec<TypedExpr>) -> Resu
         }));
     }
     let element = common_type(cx, &elements, "ARRAY")?;
-    let (ty, key) = if element.is_array {
+    let (ty, key) = if element.is_array && !element.is_domain_over_arrays() {
         (element, "array_of_arrays(variadic any) any")
     } else {
         (SqlType::array_of(element), "array_of(variadic any) any")
@@ -198,7 +204,8 @@ fn json_step(cx: &ExprContext<'_>, subscript: Subscript) -> Result<TypedExpr> {
 
 fn subscriptable(value: TypedExpr) -> Result<TypedExpr> {
     if value.ty.is_array {
-        return Ok(value);
+        // Its parts are no values of a domain over arrays.
+        return Ok(if value.ty.is_domain_over_arrays() { TypedExpr { ty: value.ty.without_alias(), ..value } } else { value });
     }
     let message = format!("cannot subscript type {} because it does not support subscripting", type_word(value.ty));
     Err(FunctionError::TypeMismatch { message, hint: None })
@@ -301,10 +308,7 @@ pub fn any_all(cx: &ExprContext<'_>, left: TypedExpr, op: &str, array: TypedExpr
         let message = "op ANY/ALL (array) requires array on right side".to_owned();
         return Err(FunctionError::WrongUse { sqlstate: common::sqlstate::SqlState::WRONG_OBJECT_TYPE, message });
     }
-    let rules = of_call(op, &[left.clone(), array.clone()])?.rules();
-    if rules.is_some_and(|rules| !rules.is_deterministic || matches!(op, "<" | "<=" | ">" | ">=")) {
-        return Err(FunctionError::Unsupported(format!("{op} {} in the order of a locale", if all { "ALL" } else { "ANY" })));
-    }
+    let collation = of_call(op, &[left.clone(), array.clone()])?;
     if let Some(list) = as_list(cx, &left, op, &array, all)? {
         return Ok(list);
     }
@@ -322,7 +326,7 @@ pub fn any_all(cx: &ExprContext<'_>, left: TypedExpr, op: &str, array: TypedExpr
     let array = if array.ty.without_typmod() == array_type { array } else { coerce(cx, array, array_type, CastContext::Implicit)? };
     let quantifier = if all { "all" } else { "any" };
     let key = format!("{quantifier} {op}(any,anyarray) bool");
-    let expr = call_hidden(&key, vec![common, array_type], Scalar::Bool.into(), vec![left.expr, array.expr]);
+    let expr = call_collated(&key, collation, vec![common, array_type], Scalar::Bool.into(), vec![left.expr, array.expr]);
     Ok(TypedExpr::new(expr, Scalar::Bool))
 }
 
@@ -345,7 +349,7 @@ fn as_list(cx: &ExprContext<'_>, left: &TypedExpr, op: &str, array: &TypedExpr, 
     if values.is_empty() || values.len() > LIST_MAX {
         return Ok(None);
     }
-    let elements = values.iter().map(|value| literal(value, array.ty.element())).collect();
+    let elements = values.iter().map(|value| literal(value, array.ty.element()).collated(array.collation)).collect();
     in_list(cx, left, elements, all)
 }
 
@@ -366,28 +370,58 @@ pub fn in_list(cx: &ExprContext<'_>, left: &TypedExpr, elements: Vec<TypedExpr>,
     Ok(Some(TypedExpr::new(Expr::InList(InList { expr: Box::new(side), list, negated }), Scalar::Bool)))
 }
 
-/// Applies the operator to each element: true or false as soon as one decides, NULL if a NULL could have.
-fn quantified(args: &Args<'_>) -> Result<Datum, ValueError> {
-    let (quantifier, op) = args.call.name.split_once(' ').unwrap_or(("any", args.call.name));
-    let deciding = quantifier == "any";
-    let element_type = args.ty(0);
-    let mut unknown = false;
-    let Datum::Array(elements) = args.value(1) else { return Ok(Datum::Null) };
-    for element in elements.iter() {
-        if element.is_null() || args.value(0).is_null() {
-            unknown = true;
-        } else if holds(op, args.value(0), element, element_type)? == deciding {
-            return Ok(Datum::Bool(deciding));
+/// ANY or ALL. Rows that follow each other with one array read it once; for `= ANY` and `<> ALL` all but the first look their values up in it.
+fn quantified(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
+    let ([values, arrays], &[ty, array_type]) = (args.args.as_slice(), call.arg_types) else {
+        return Err(internal("ANY has two operands"));
+    };
+    let rows = if matches!(arrays, ColumnarValue::Scalar(_)) { 1 } else { args.number_rows };
+    let (values, arrays) = (values.to_array(args.number_rows)?, arrays.to_array(rows)?);
+    let forms = arrays.as_binary_opt::<i32>().ok_or_else(|| internal("an array travels as bytes"))?;
+    let key = |value: &Datum| {
+        let mut key = Vec::new();
+        write_key_by(value, ty, call.collation, &mut key).map(|()| (!value.is_null()).then_some(key)).map_err(raise)
+    };
+    let (mut array, mut keys) = (Datum::Null, HashSet::new());
+    let answer = |row: usize| {
+        let is_new = row == 0 || row < rows && (forms.is_null(row), forms.value(row)) != (forms.is_null(row - 1), forms.value(row - 1));
+        if is_new {
+            (array, keys) = (cell(&arrays, row, array_type).map_err(raise_row)?, HashSet::new());
         }
-    }
-    Ok(if unknown { Datum::Null } else { Datum::Bool(!deciding) })
+        let (value, Datum::Array(elements)) = (cell(&values, row, ty).map_err(raise_row)?, &array) else { return Ok(None) };
+        if is_new || value.is_null() || !matches!(call.name, "any =" | "all <>") {
+            return one_by_one(call, &value, elements).map_err(raise);
+        }
+        if keys.is_empty() {
+            keys = elements.iter().map(key).collect::<DataFusionResult<_>>()?;
+        }
+        let is_there = keys.contains(&key(&value)?);
+        Ok((is_there || !keys.contains(&None)).then_some(is_there == (call.name == "any =")))
+    };
+    Ok(ColumnarValue::Array(Arc::new((0..args.number_rows).map(answer).collect::<DataFusionResult<BooleanArray>>()?)))
 }
 
-fn holds(op: &str, left: &Datum, right: &Datum, ty: SqlType) -> Result<bool, ValueError> {
-    if let (Datum::Text(text), Datum::Text(pattern), true) = (left, right, op.contains('~')) {
-        return crate::library::patterns::matches(op, text, pattern);
+/// Applies the operator to each element: true or false as soon as one decides, NULL if a NULL could have.
+fn one_by_one(call: &Call<'_>, value: &Datum, elements: &[Datum]) -> Result<Option<bool>, ValueError> {
+    let (quantifier, op) = call.name.split_once(' ').unwrap_or(("any", call.name));
+    let (deciding, mut unknown) = (quantifier == "any", false);
+    if value.is_null() {
+        return Ok(elements.is_empty().then_some(!deciding));
     }
-    let order = compare(left, right, ty)?;
+    for element in elements {
+        unknown |= element.is_null();
+        if !element.is_null() && holds(call, value, op, element)? == deciding {
+            return Ok(Some(deciding));
+        }
+    }
+    Ok((!unknown).then_some(!deciding))
+}
+
+fn holds(call: &Call<'_>, left: &Datum, op: &str, right: &Datum) -> Result<bool, ValueError> {
+    if let (Datum::Text(text), Datum::Text(pattern), true) = (left, right, op.contains('~')) {
+        return crate::library::patterns::matches(op, text, pattern, call.letters());
+    }
+    let order = types::order::compare(left, right, call.arg_types[0], call.collation)?;
     Ok(match op {
         "=" => order.is_eq(),
         "<>" => order.is_ne(),

@@ -18,6 +18,7 @@ use datafusion::logical_expr::expr::Cast;
 use types::error::ValueError;
 use types::{text_input, typmod};
 
+use crate::collation::Derivation;
 use crate::context::{CastContext, ExprContext};
 use crate::error::{FunctionError, Result};
 use crate::literals::{constant, decide_parameter, decimal_constant, literal, null};
@@ -47,7 +48,9 @@ pub(crate) fn canonical(expr: TypedExpr) -> TypedExpr {
 
 /// Casts an expression; a numeric without modifier may come out in any form.
 pub(crate) fn coerce(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastContext) -> Result<TypedExpr> {
-    let collation = expr.collation;
+    // A domain's own collation counts unless COLLATE names another.
+    let of_domain = to.domain_collation().filter(|_| !matches!(expr.collation, Derivation::Explicit(_)));
+    let collation = of_domain.map_or(expr.collation, Derivation::Implicit);
     let cast = converted(cx, expr, to, context)?;
     Ok(TypedExpr { ty: SqlType { alias: to.alias, ..cast.ty }, ..cast }.collated(collation))
 }

@@ -41,7 +41,8 @@ pub enum Derivation {
 impl Derivation {
     /// The collation of a type's values that nothing else tells.
     pub(crate) fn of_type(ty: SqlType) -> Self {
-        if ty.scalar == Scalar::Name { Self::Implicit(of_names()) } else { Self::Default }
+        let of_domain = ty.domain_collation();
+        of_domain.or_else(|| (ty.scalar == Scalar::Name).then(of_names)).map_or(Self::Default, Self::Implicit)
     }
 
     /// What both together have; 42P21 for two that COLLATE names.

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 
 use common::columns::cell;
 use common::datum::Datum;
-use common::types::{Scalar, SqlType};
+use common::types::Scalar;
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::arrow::compute::interleave;
 use datafusion::common::ScalarValue;
@@ -13,18 +13,18 @@ use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
 
-use crate::collation::{common_collation, extreme_key, text_of};
+use crate::collation::common_collation;
 use crate::common_types::unify;
 use crate::context::{CastContext, ExprContext};
 use crate::definition::{Call, Definition, columns_typed};
 use crate::effects::{case_operand, has_subquery, needs_guard};
 use crate::error::{FunctionError, Result, raise, raise_row};
-use crate::keys::write_key;
 use crate::literals::{constant, null};
-use crate::registry::{call_hidden, named};
+use crate::registry::{call_collated, call_hidden, named};
 use crate::resolution::{Selection, cast_arguments, select_operator};
 use crate::resolve::{Subscript, array_constructor, binary_operator, call, cast, literal, subscript};
 use crate::typed_expr::TypedExpr;
+use types::order::compare;
 
 /// `WHEN hold(x) THEN held()` is `WHEN x IS NOT NULL THEN x` with `x` computed once. A CASE computes a THEN right behind its WHEN, for just the rows for
 /// which that holds; being volatile, neither is moved from there.
@@ -130,12 +130,8 @@ fn extreme_of(cx: &ExprContext<'_>, args: Vec<TypedExpr>, name: &str) -> Result<
     }
     let decimal = crate::common_types::shared_form(&args);
     let collation = crate::collation::of_call("<", &args)?;
-    let rules = collation.rules().filter(|_| !ty.is_array);
-    let types = vec![rules.map_or(ty, |_| Scalar::Bytea.into()); args.len()];
-    let args = args.into_iter().map(|a| if let Some(rules) = rules { extreme_key(&a, rules).expr } else { a.expr });
     let key = if name == "greatest" { "greatest(variadic any) any" } else { "least(variadic any) any" };
-    let expr = call_hidden(key, types.clone(), types[0], args.collect());
-    let expr = if rules.is_some() { text_of(expr) } else { expr };
+    let expr = call_collated(key, collation, vec![ty; args.len()], ty, args.into_iter().map(|arg| arg.expr).collect());
     Ok(TypedExpr { expr, ty, decimal, collation })
 }
 
@@ -182,7 +178,7 @@ fn extreme(call: &Call<'_>, args: &ScalarFunctionArgs, wanted: Ordering) -> Data
             }
             let value = cell(array, row, ty).map_err(raise_row)?;
             let better = match &best {
-                Some((_, before)) => compare(&value, before, ty).map_err(raise)? == wanted,
+                Some((_, before)) => compare(&value, before, ty, call.collation).map_err(raise)? == wanted,
                 None => true,
             };
             if better {
@@ -191,15 +187,4 @@ fn extreme(call: &Call<'_>, args: &ScalarFunctionArgs, wanted: Ordering) -> Data
         }
         Ok(best.map(|(at, _)| at))
     })
-}
-
-/// The order of two values of a type.
-pub(crate) fn compare(a: &Datum, b: &Datum, ty: SqlType) -> Result<Ordering, types::error::ValueError> {
-    if ty.scalar.is_row() || matches!(ty.scalar, Scalar::Jsonb | Scalar::Bpchar | Scalar::Range(_) | Scalar::Multirange(_)) {
-        let (mut x, mut y) = (Vec::new(), Vec::new());
-        write_key(a, ty, &mut x)?;
-        write_key(b, ty, &mut y)?;
-        return Ok(x.cmp(&y));
-    }
-    Ok(a.sql_cmp(b))
 }

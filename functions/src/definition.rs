@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::array::Array;
+use common::collations::Collation;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
@@ -22,6 +23,7 @@ use datafusion::config::ConfigOptions;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, Volatility};
 use types::error::ValueError;
+use types::letters::Letters;
 
 use crate::context::{CatalogLookup, ExprContext, SessionSettings};
 use crate::error::Result;
@@ -223,6 +225,15 @@ pub(crate) struct Call<'a> {
     pub(crate) result: SqlType,
     pub(crate) settings: &'a SessionSettings,
     pub(crate) config: &'a Arc<ConfigOptions>,
+    /// That of the arguments, if it is not the database's.
+    pub(crate) collation: Option<Collation>,
+}
+
+impl Call<'_> {
+    /// The letters that the collation knows.
+    pub(crate) fn letters(&self) -> Letters {
+        if self.collation.is_some_and(|collation| collation.definition().is_ascii) { Letters::Ascii } else { Letters::All }
+    }
 }
 
 /// The arguments of one row. The readers answer an internal error for a value of another representation than the

@@ -106,6 +106,8 @@ pub enum Conditions {
     Domain(Box<DomainConditions>),
     /// Of each element of an array.
     Elements(Box<Conditions>),
+    /// Of the bounds in a type of ranges or multiranges.
+    Bounds(Scalar, Box<Conditions>),
     /// Of columns of a row, by their places in it.
     Columns(Vec<(usize, Conditions)>),
 }
@@ -120,6 +122,15 @@ impl Conditions {
                 let elements: Vec<Datum> = values.iter().flat_map(elements).collect();
                 if elements.is_empty() { Ok(()) } else { of.check(&elements, config) }
             }
+            Self::Bounds(ty, of) => values.iter().try_for_each(|value| {
+                let Datum::Bytea(bytes) = value else { return Ok(()) };
+                let ranges = types::multirange::of_either(bytes, *ty).map_err(crate::error::raise)?;
+                ranges
+                    .into_iter()
+                    .flat_map(|(lower, upper)| [lower.value, upper.value])
+                    .flatten()
+                    .try_for_each(|bound| of.check(&[bound], config))
+            }),
             Self::Columns(wanted) => {
                 for value in values {
                     let Datum::Bytea(row) = value else { continue };
@@ -149,7 +160,7 @@ impl Conditions {
     pub fn check_parts(&self, value: &Datum, settings: &SessionSettings) -> Result<(), Report> {
         let parts = match self {
             Self::Domain(domain) => domain.within.as_ref(),
-            Self::Elements(_) | Self::Columns(_) => Some(self),
+            Self::Elements(_) | Self::Bounds(..) | Self::Columns(_) => Some(self),
         };
         let Some(parts) = parts.filter(|parts| !parts.calls_routines()) else { return Ok(()) };
         parts.check(std::slice::from_ref(value), &config(settings)).or_else(|error| match error {
@@ -164,14 +175,14 @@ impl Conditions {
         match self {
             Self::Domain(domain) => domain.within.as_ref()?.of_column(place),
             Self::Columns(columns) => columns.iter().find(|(at, _)| *at == place).map(|(_, of)| of),
-            Self::Elements(_) => None,
+            Self::Elements(_) | Self::Bounds(..) => None,
         }
     }
 
     /// All conditions of CHECK constraints.
     fn expressions(&self) -> Vec<&Expr> {
         match self {
-            Self::Elements(of) => of.expressions(),
+            Self::Elements(of) | Self::Bounds(_, of) => of.expressions(),
             Self::Columns(columns) => columns.iter().flat_map(|(_, of)| of.expressions()).collect(),
             Self::Domain(domain) => {
                 let own = domain.checks.iter().map(|check| &check.condition);

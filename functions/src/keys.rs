@@ -5,27 +5,29 @@
 
 use std::sync::Arc;
 
-use common::collations::CollationDefinition;
+use common::collations::{Collation, CollationDefinition};
 use common::columns::{cell, interval_of};
 use common::datum::Datum;
 use common::numeric::Numeric;
-use common::types::{RangeKind, Scalar, SqlType};
+use common::ranges::RangeKind;
+use common::sqlstate::SqlState;
+use common::types::{Scalar, SqlType};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryBuilder, Decimal128Array, Float32Array, Float64Array, StringArray};
 use datafusion::arrow::datatypes::{DataType, Float32Type, Float64Type, IntervalMonthDayNanoType};
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
 use partition::json_key;
 use types::collation::Rules;
-use types::{multirange, range};
+use types::error::ValueError;
 
 use crate::casts::kernel::on_array;
 use crate::collation::{self, Derivation};
 use crate::context::ExprContext;
-use crate::definition::{Call, Definition, columns, columns_typed, row};
+use crate::definition::{Call, Definition, columns, columns_typed};
 use crate::error::{FunctionError, Result, internal, raise, raise_row};
 use crate::lifted::LiftedFunction;
 use crate::literals::{constant, settle_unknown};
-use crate::registry::call_hidden;
+use crate::registry::{call_collated, call_hidden};
 use crate::typed_expr::{DECIMAL128_DIGITS, DecimalForm, TypedExpr};
 
 pub(crate) fn definitions() -> Vec<Definition> {
@@ -34,24 +36,13 @@ pub(crate) fn definitions() -> Vec<Definition> {
         columns("float_key(float4) float4", float_key).hidden(),
         columns("numeric_key(numeric) bytea", numeric_key).hidden(),
         columns("bpchar_key(bpchar) text", bpchar_key).hidden(),
-        row("range_key(nummultirange) bytea", |a| Ok(Datum::Bytea(multirange::key(a.bytes(0)?, RangeKind::Num).into()))).hidden(),
-        row("range_key(numrange) bytea", |a| Ok(Datum::Bytea(range::key(a.bytes(0)?, RangeKind::Num).into()))).hidden(),
         columns_typed("interval_key(interval) numeric", interval_key, |_| DataType::Decimal128(DECIMAL128_DIGITS, 0)).hidden(),
-        columns("jsonb_key(jsonb) bytea", |_, args| byte_key(args, Scalar::Jsonb.into())).hidden(),
-        columns("array_key(anyarray) bytea", |call, args| {
-            byte_key(args, call.arg_types.first().copied().unwrap_or(SqlType::array_of(Scalar::Text.into())))
-        })
-        .hidden(),
-        row("array_key(anyarray,text) bytea", |a| {
-            let (rules, mut key) = (Rules::of(a.text(1)?)?, Vec::new());
-            write_key_by(a.value(0), a.ty(0), Some(&rules), &mut key)?;
-            Ok(Datum::Bytea(key.into()))
-        })
-        .hidden(),
-        columns("record_key(any) bytea", |call, args| byte_key(args, call.arg_types.first().copied().unwrap_or(Scalar::Record.into())))
-            .hidden(),
+        columns(VALUE_KEY, byte_key).hidden(),
     ]
 }
+
+/// The key of a value with parts.
+const VALUE_KEY: &str = "value_key(any) bytea";
 
 fn keyed(key: &str, expr: TypedExpr, result: Scalar) -> TypedExpr {
     TypedExpr::new(call_hidden(key, vec![expr.ty.without_typmod()], result.into(), vec![expr.expr]), result)
@@ -84,7 +75,11 @@ pub fn check_equality(ty: SqlType) -> Result<()> {
 /// Whether values of a type are neither compared nor sorted.
 fn is_unordered(scalar: Scalar) -> bool {
     use Scalar::{Geometry, Json, Jsonpath, Snapshot, TxidSnapshot, Void};
-    matches!(scalar, Json | Jsonpath | Void | Geometry(_) | Snapshot | TxidSnapshot)
+    match scalar {
+        Scalar::Array(of) => is_unordered(of.definition().base.scalar),
+        Scalar::Row(of) if !of.definition().is_anonymous() => of.definition().visible().any(|(_, column)| is_unordered(column.ty.scalar)),
+        _ => matches!(scalar, Json | Jsonpath | Void | Geometry(_) | Snapshot | TxidSnapshot),
+    }
 }
 
 /// The key of an expression whose type is decided; `None` for types without an order.
@@ -92,21 +87,10 @@ pub(crate) fn order_key(expr: TypedExpr) -> Option<TypedExpr> {
     if let Some(rules) = expr.collation.rules().filter(|_| collation::is_collatable(expr.ty)) {
         return Some(collated_key(expr, rules));
     }
-    if expr.ty.is_array {
-        return match expr.ty.scalar {
-            scalar if is_unordered(scalar) => None,
-            _ => Some(TypedExpr::new(
-                call_hidden("array_key(anyarray) bytea", vec![expr.ty], Scalar::Bytea.into(), vec![expr.expr]),
-                Scalar::Bytea,
-            )),
-        };
-    }
     Some(match expr.ty.scalar {
         scalar if is_unordered(scalar) => return None,
-        Scalar::Record | Scalar::Row(_) => {
-            let key = call_hidden("record_key(any) bytea", vec![expr.ty], Scalar::Bytea.into(), vec![expr.expr]);
-            TypedExpr::new(key, Scalar::Bytea)
-        }
+        scalar if expr.ty.is_array || scalar.is_row() || scalar == Scalar::Jsonb => keyed(VALUE_KEY, expr, Scalar::Bytea),
+        Scalar::Range(kind) | Scalar::Multirange(kind) if !kind.is_own_key() => keyed(VALUE_KEY, expr, Scalar::Bytea),
         Scalar::Float4 | Scalar::Float8 if is_plain_float(&expr) => expr,
         Scalar::Float4 => keyed("float_key(float4) float4", expr, Scalar::Float4),
         Scalar::Float8 => keyed("float_key(float8) float8", expr, Scalar::Float8),
@@ -116,9 +100,6 @@ pub(crate) fn order_key(expr: TypedExpr) -> Option<TypedExpr> {
             let key = call_hidden("interval_key(interval) numeric", vec![Scalar::Interval.into()], Scalar::Numeric.into(), vec![expr.expr]);
             TypedExpr::decimal(key, DecimalForm { precision: DECIMAL128_DIGITS, scale: 0 })
         }
-        Scalar::Jsonb => keyed("jsonb_key(jsonb) bytea", expr, Scalar::Bytea),
-        Scalar::Range(RangeKind::Num) => keyed("range_key(numrange) bytea", expr, Scalar::Bytea),
-        Scalar::Multirange(RangeKind::Num) => keyed("range_key(nummultirange) bytea", expr, Scalar::Bytea),
         _ => expr,
     })
 }
@@ -126,12 +107,8 @@ pub(crate) fn order_key(expr: TypedExpr) -> Option<TypedExpr> {
 /// The key of texts in the order of a locale.
 fn collated_key(expr: TypedExpr, rules: &CollationDefinition) -> TypedExpr {
     if expr.ty.is_array {
-        let locale = datafusion::logical_expr::lit(rules.locale.clone().unwrap_or_default());
-        let types = vec![expr.ty, Scalar::Text.into()];
-        return TypedExpr::new(
-            call_hidden("array_key(anyarray,text) bytea", types, Scalar::Bytea.into(), vec![expr.expr, locale]),
-            Scalar::Bytea,
-        );
+        let key = call_collated(VALUE_KEY, expr.collation, vec![expr.ty], Scalar::Bytea.into(), vec![expr.expr]);
+        return TypedExpr::new(key, Scalar::Bytea);
     }
     let text = if expr.ty.scalar == Scalar::Bpchar { keyed("bpchar_key(bpchar) text", expr, Scalar::Text) } else { expr };
     collation::compared(&text, rules)
@@ -192,10 +169,9 @@ fn has_one_form(scalar: Scalar) -> bool {
             | Scalar::Jsonb
             | Scalar::Jsonpath
             | Scalar::Void
-            | Scalar::Range(RangeKind::Num)
-            | Scalar::Multirange(RangeKind::Num)
+            | Scalar::Array(_)
     );
-    !has_several && !scalar.is_row()
+    !has_several && !scalar.is_row() && scalar.range_kind().is_none_or(RangeKind::is_own_key)
 }
 
 fn only(args: &ScalarFunctionArgs) -> DataFusionResult<&ColumnarValue> {
@@ -243,7 +219,8 @@ fn interval_key(_: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<Col
     })
 }
 
-fn byte_key(args: &ScalarFunctionArgs, ty: SqlType) -> DataFusionResult<ColumnarValue> {
+fn byte_key(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
+    let ty = *call.arg_types.first().ok_or_else(|| internal("a key has one argument"))?;
     on_array(only(args)?, |array| {
         let mut builder = BinaryBuilder::with_capacity(array.len(), array.len() * 16);
         let mut key = Vec::new();
@@ -254,7 +231,7 @@ fn byte_key(args: &ScalarFunctionArgs, ty: SqlType) -> DataFusionResult<Columnar
                 continue;
             }
             key.clear();
-            write_key(&value, ty, &mut key).map_err(raise)?;
+            write_key_by(&value, ty, call.collation, &mut key).map_err(raise)?;
             builder.append_value(&key);
         }
         Ok(Arc::new(builder.finish()))
@@ -262,12 +239,12 @@ fn byte_key(args: &ScalarFunctionArgs, ty: SqlType) -> DataFusionResult<Columnar
 }
 
 /// Appends bytes whose order is the values' order. No key is the beginning of another.
-pub(crate) fn write_key(value: &Datum, ty: SqlType, out: &mut Vec<u8>) -> Result<(), types::error::ValueError> {
+pub(crate) fn write_key(value: &Datum, ty: SqlType, out: &mut Vec<u8>) -> Result<(), ValueError> {
     write_key_by(value, ty, None, out)
 }
 
 /// The same with texts in the order of a locale.
-fn write_key_by(value: &Datum, ty: SqlType, rules: Option<&Rules>, out: &mut Vec<u8>) -> Result<(), types::error::ValueError> {
+pub(crate) fn write_key_by(value: &Datum, ty: SqlType, collation: Option<Collation>, out: &mut Vec<u8>) -> Result<(), ValueError> {
     match value {
         Datum::Null => {}
         Datum::Bool(v) => out.push(u8::from(*v)),
@@ -280,24 +257,20 @@ fn write_key_by(value: &Datum, ty: SqlType, rules: Option<&Rules>, out: &mut Vec
             let form = v.sortable();
             out.extend_from_slice(&form[..Numeric::sortable_prefix_len(&form)]);
         }
-        Datum::Text(v) if ty.scalar == Scalar::Jsonb => {
-            json_key::encode(v, out).ok_or_else(|| types::error::ValueError::syntax("jsonb", v.as_str()))?
+        Datum::Text(v) if ty.scalar == Scalar::Jsonb => json_key::encode(v, out).ok_or_else(|| ValueError::syntax("jsonb", v.as_str()))?,
+        Datum::Text(v) => write_text(if ty.scalar == Scalar::Bpchar { v.trim_end_matches(' ') } else { v }, collation, out)?,
+        Datum::Bytea(v) if let Some(kind) = ty.scalar.range_kind() => {
+            let bound = |bytes: &[u8], out: &mut Vec<u8>| {
+                let (value, used) = kind.take_value(bytes)?;
+                write_key_by(&value, kind.element(), kind.collation(), out).ok().map(|()| used)
+            };
+            common::ranges::recode(v, ty.scalar, out, bound)
+                .ok_or_else(|| ValueError::new(SqlState::DATA_CORRUPTED, "a range is malformed"))?;
         }
-        Datum::Text(v) if ty.scalar == Scalar::Bpchar => write_bytes(v.trim_end_matches(' ').as_bytes(), out),
-        Datum::Text(v) => match rules {
-            None => write_bytes(v.as_bytes(), out),
-            Some(rules) => {
-                let mut key = Vec::new();
-                rules.write_key(v, &mut key);
-                write_bytes(&key, out);
-            }
-        },
-        Datum::Bytea(v) if let Scalar::Range(kind) = ty.scalar => write_bytes(&range::key(v, kind), out),
-        Datum::Bytea(v) if let Scalar::Multirange(kind) = ty.scalar => write_bytes(&multirange::key(v, kind), out),
         Datum::Bytea(v) if ty.scalar.is_row() => {
-            for (ty, value) in types::record_text::visible_columns(v, ty)? {
+            for (ty, value, collation) in types::record_text::collated_columns(v, ty)? {
                 out.push(if value.is_null() { 2 } else { 1 });
-                write_key(&value, ty, out)?;
+                write_key_by(&value, ty, collation, out)?;
             }
             out.push(0);
         }
@@ -308,7 +281,7 @@ fn write_key_by(value: &Datum, ty: SqlType, rules: Option<&Rules>, out: &mut Vec
         Datum::Array(elements) => {
             for element in elements.iter() {
                 out.push(if element.is_null() { 2 } else { 1 });
-                write_key_by(element, ty.element(), rules, out)?;
+                write_key_by(element, ty.element(), collation, out)?;
             }
             out.push(0);
             out.push(elements.dimensions().len() as u8);
@@ -317,6 +290,18 @@ fn write_key_by(value: &Datum, ty: SqlType, rules: Option<&Rules>, out: &mut Vec
                 out.extend_from_slice(&(dimension.lower.cast_unsigned() ^ (1 << 31)).to_be_bytes());
             }
         }
+    }
+    Ok(())
+}
+
+fn write_text(text: &str, collation: Option<Collation>, out: &mut Vec<u8>) -> Result<(), ValueError> {
+    match collation.map(Collation::definition) {
+        Some(CollationDefinition { locale: Some(locale), is_deterministic, .. }) => {
+            let (write, mut key) = (if *is_deterministic { Rules::write_key } else { Rules::write_class }, Vec::new());
+            write(&*Rules::of(locale)?, text, &mut key);
+            write_bytes(&key, out);
+        }
+        _ => write_bytes(text.as_bytes(), out),
     }
     Ok(())
 }

@@ -34,6 +34,7 @@ mod literals;
 mod named_arguments;
 mod operators_arithmetic;
 mod operators_compare;
+mod polymorphs;
 mod primitive_columns;
 pub mod registry;
 mod resolution;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use common::collations::Collation;
 use common::columns::{array_from, cell, lists_from};
 use common::datum::Datum;
 use common::error::Report;
@@ -40,6 +41,8 @@ pub(crate) struct LiftedFunction {
     signature: Signature,
     /// The last argument is an array whose elements are the definition's last arguments.
     spreads: bool,
+    /// That of the arguments, if it is not the database's.
+    collation: Option<Collation>,
 }
 
 impl std::fmt::Debug for Definition {
@@ -72,7 +75,20 @@ impl LiftedFunction {
             Body::Wait(_) | Body::Ask => Signature::any(arg_types.len(), definition.volatility),
             _ => Signature::user_defined(definition.volatility),
         };
-        Self { name, definition, arg_types, result, signature, spreads: false }
+        Self { name, definition, arg_types, result, signature, spreads: false, collation: None }
+    }
+
+    /// The same in a collation.
+    pub(crate) fn collated(mut self, collation: Option<Collation>) -> Self {
+        if let Some(collation) = collation {
+            self.name = crate::registry::collated_name(&self.name, collation);
+        }
+        Self { collation, ..self }
+    }
+
+    /// A call of it.
+    pub(crate) fn of(self, args: Vec<Expr>) -> Expr {
+        Expr::ScalarFunction(ScalarFunction { func: Arc::new(self.into_udf()), args })
     }
 
     /// The same with an array for the last arguments.
@@ -141,7 +157,14 @@ impl LiftedFunction {
     }
 
     fn call<'a>(&'a self, config: &'a Arc<ConfigOptions>) -> Call<'a> {
-        Call { name: &self.definition.name, arg_types: &self.arg_types, result: self.result, settings: settings_of(config), config }
+        Call {
+            name: &self.definition.name,
+            arg_types: &self.arg_types,
+            result: self.result,
+            settings: settings_of(config),
+            config,
+            collation: self.collation,
+        }
     }
 
     /// The function as DataFusion calls it.
@@ -331,16 +354,4 @@ impl LiftedFunction {
         let call = self.call(&args.config_options);
         body(&Args { values: &values, call: &call }).map_err(raise)
     }
-}
-
-/// The call of a definition as an expression.
-pub(crate) fn call_expr(definition: &'static Definition, arg_types: Vec<SqlType>, result: SqlType, args: Vec<Expr>) -> Expr {
-    let udf = Arc::new(LiftedFunction::new(definition, arg_types, result).into_udf());
-    Expr::ScalarFunction(ScalarFunction { func: udf, args })
-}
-
-/// The same with the keyword VARIADIC before the last argument, an array.
-pub(crate) fn call_spread(definition: &'static Definition, arg_types: Vec<SqlType>, result: SqlType, args: Vec<Expr>) -> Expr {
-    let udf = Arc::new(LiftedFunction::new(definition, arg_types, result).spreading().into_udf());
-    Expr::ScalarFunction(ScalarFunction { func: udf, args })
 }

@@ -2,21 +2,26 @@
 //! network.
 //!
 //! The unique name is the definition's key; where that does not tell the types (polymorphic or variadic signatures, type modifiers),
-//! `#`, the argument types, `>` and the result type follow, as `cast(any) any#text>varchar:14`.
+//! `#`, the argument types, `>` and the result type follow, as `cast(any) any#text>varchar:14`. A collation other than the database's comes last.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
-use common::composites::{RowDefinition, RowType};
+use common::collations::Collation;
 use common::enums::EnumType;
 use common::types::{SCALARS, Scalar, SqlType};
 use datafusion::logical_expr::{AggregateUDF, Expr, ScalarUDF, WindowUDF};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
+use crate::collation::Derivation;
 use crate::definition::{ArgType, Definition};
-use crate::lifted::{LiftedFunction, call_expr};
+use crate::lifted::LiftedFunction;
 
 /// Before the types of a call with an array for the last arguments.
 const SPREAD: &str = "variadic ";
+/// Before the collation of a call.
+const COLLATE: &str = " collate ";
 
 struct Registry {
     by_name: HashMap<&'static str, Vec<&'static Definition>>,
@@ -68,7 +73,17 @@ fn by_key(key: &str) -> &'static Definition {
 
 /// A call of a definition that only this crate's rules use.
 pub(crate) fn call_hidden(key: &str, arg_types: Vec<SqlType>, result: SqlType, args: Vec<Expr>) -> Expr {
-    call_expr(by_key(key), arg_types, result, args)
+    call_collated(key, Derivation::Default, arg_types, result, args)
+}
+
+/// The same in a collation.
+pub(crate) fn call_collated(key: &str, collation: Derivation, arg_types: Vec<SqlType>, result: SqlType, args: Vec<Expr>) -> Expr {
+    LiftedFunction::new(by_key(key), arg_types, result).collated(collation.collation()).of(args)
+}
+
+/// A unique name with a collation.
+pub(crate) fn collated_name(name: &str, collation: Collation) -> String {
+    format!("{name}{COLLATE}{}", hex_of(&collation))
 }
 
 /// The name under which a definition with these types goes through plans.
@@ -99,7 +114,7 @@ pub(crate) fn write_type(ty: SqlType) -> String {
     let name = match ty.scalar {
         Scalar::Enum(ty) => format!("enum~{:x}", ty.fingerprint()),
         // The whole definition: who reads the name may never have seen the type.
-        Scalar::Row(ty) => format!("row~{}", hex_of(ty.definition())),
+        made if made.is_made() => format!("made~{}", hex_of(&made)),
         scalar => scalar.internal_name().to_owned(),
     };
     if ty.typmod < 0 { format!("{name}{array}") } else { format!("{name}{array}:{}", ty.typmod) }
@@ -114,15 +129,15 @@ pub(crate) fn read_type(text: &str) -> Option<SqlType> {
     let (base, is_array) = name.strip_suffix("[]").map_or((name, false), |base| (base, true));
     let scalar = if let Some(fingerprint) = base.strip_prefix("enum~") {
         Scalar::Enum(EnumType::by_fingerprint(u64::from_str_radix(fingerprint, 16).ok()?)?)
-    } else if let Some(definition) = base.strip_prefix("row~") {
-        Scalar::Row(RowType::intern(of_hex(definition)?))
+    } else if let Some(definition) = base.strip_prefix("made~") {
+        of_hex(definition)?
     } else {
         SCALARS.iter().find(|row| row.3 == base)?.0
     };
     Some(SqlType { is_array, ..SqlType::with_typmod(scalar, typmod) })
 }
 
-fn hex_of(definition: &RowDefinition) -> String {
+fn hex_of(definition: &impl Serialize) -> String {
     let bytes = rmp_serde::to_vec(definition).unwrap_or_default();
     bytes.iter().fold(String::with_capacity(2 * bytes.len()), |mut out, byte| {
         out.extend([byte >> 4, byte & 15].map(|digit| char::from_digit(u32::from(digit), 16).unwrap_or('0')));
@@ -130,7 +145,7 @@ fn hex_of(definition: &RowDefinition) -> String {
     })
 }
 
-fn of_hex(text: &str) -> Option<RowDefinition> {
+fn of_hex<T: DeserializeOwned>(text: &str) -> Option<T> {
     let byte = |at: usize| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
     let bytes = (0..text.len()).step_by(2).map(byte).collect::<Option<Vec<u8>>>()?;
     rmp_serde::from_slice(&bytes).ok()
@@ -143,22 +158,26 @@ pub(crate) fn read_types(text: &str) -> Option<Vec<SqlType>> {
 
 /// The scalar function of a unique name; `None` when it is none of this crate's.
 pub fn scalar_udf(unique_name: &str) -> Option<Arc<ScalarUDF>> {
+    let function = match unique_name.split_once(COLLATE) {
+        Some((name, collation)) => lifted(name)?.collated(Some(of_hex(collation)?)),
+        None => lifted(unique_name)?,
+    };
+    Some(Arc::new(function.into_udf()))
+}
+
+fn lifted(unique_name: &str) -> Option<LiftedFunction> {
     if let Some(definition) = REGISTRY.by_key.get(unique_name) {
         let exact = |arg: &ArgType| if let ArgType::Exact(ty) = arg { Some(*ty) } else { None };
         let args: Option<Vec<SqlType>> = definition.args.iter().map(exact).collect();
-        return Some(udf(definition, args?, exact(&definition.result)?));
+        return Some(LiftedFunction::new(definition, args?, exact(&definition.result)?));
     }
     let (key, types) = unique_name.rsplit_once('#')?;
     let (args, result) = types.split_once('>')?;
     let definition = REGISTRY.by_key.get(key)?;
     if let Some(args) = args.strip_prefix(SPREAD) {
-        return Some(Arc::new(LiftedFunction::new(definition, read_types(args)?, read_type(result)?).spreading().into_udf()));
+        return Some(LiftedFunction::new(definition, read_types(args)?, read_type(result)?).spreading());
     }
-    Some(udf(definition, read_types(args)?, read_type(result)?))
-}
-
-fn udf(definition: &'static Definition, args: Vec<SqlType>, result: SqlType) -> Arc<ScalarUDF> {
-    Arc::new(LiftedFunction::new(definition, args, result).into_udf())
+    Some(LiftedFunction::new(definition, read_types(args)?, read_type(result)?))
 }
 
 /// The aggregate of a unique name; `None` when it is none of this crate's.

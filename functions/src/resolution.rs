@@ -4,17 +4,17 @@
 //! of preferred types; open arguments then count for strings, or for the type category that all candidates agree on, or for the type of
 //! the arguments that are decided.
 
-use common::types::{RangeKind, Scalar, SqlType};
+use common::types::{Scalar, SqlType};
 
 use crate::casts::made::MadeCasts;
 use crate::casts::{coerce, paths};
 use crate::collation;
-use crate::common_types;
 use crate::context::{CastContext, ExprContext};
 use crate::definition::{ArgType, Body, Build, Definition};
-use crate::error::{FunctionError, Result};
-use crate::lifted::{call_expr, call_spread};
+use crate::error::Result;
+use crate::lifted::LiftedFunction;
 use crate::literals::leave_open;
+use crate::polymorphs::Polymorphs;
 use crate::typed_expr::TypedExpr;
 
 /// A definition with its signature spread over the actual arguments.
@@ -58,9 +58,9 @@ pub(crate) fn select_among(
     inputs: &[SqlType],
 ) -> Selection {
     let inputs: Vec<SqlType> = inputs.iter().map(|ty| ty.without_typmod()).collect();
-    let mut spread: Vec<Candidate> =
-        definitions.iter().filter_map(|d| spread(d, inputs.len())).filter(|c| is_meant(&c.args, &inputs)).collect();
-    for other in others {
+    let (variadic, mut spread): (Vec<Candidate>, Vec<Candidate>) =
+        definitions.iter().filter_map(|d| spread(d, inputs.len())).partition(|c| c.definition.variadic);
+    for other in variadic.into_iter().chain(others) {
         if !spread.iter().any(|known| known.args == other.args) {
             spread.push(other);
         }
@@ -99,7 +99,7 @@ pub(crate) fn select_variadic(made: &MadeCasts, definitions: &'static [&'static 
             let ArgType::Exact(element) = *last else { return None };
             *last = ArgType::Exact(SqlType::array_of(element));
         }
-        let takes = definition.variadic && args.len() == inputs.len() && is_meant(&args, &inputs) && fits(made, &args, &inputs);
+        let takes = definition.variadic && args.len() == inputs.len() && fits(made, &args, &inputs);
         takes.then_some(Candidate { definition, args, spreads: true })
     };
     choose(made, definitions.iter().filter_map(spread).collect(), &inputs)
@@ -133,7 +133,7 @@ pub(crate) fn select_operator_among(
     select_among(made, definitions, others, inputs)
 }
 
-fn is_open(ty: SqlType) -> bool {
+pub(crate) fn is_open(ty: SqlType) -> bool {
     ty.scalar == Scalar::Unknown && !ty.is_array
 }
 
@@ -150,12 +150,6 @@ fn spread(definition: &'static Definition, count: usize) -> Option<Candidate> {
     (args.len() == count).then_some(Candidate { definition, args, spreads: false })
 }
 
-/// Whether one of the server's own definitions can be meant: those over ranges that only users' types have are not, as long as no such range is there.
-fn is_meant(args: &[ArgType], inputs: &[SqlType]) -> bool {
-    let is_made = |ty: SqlType| matches!(ty.scalar, Scalar::Range(kind) | Scalar::Multirange(kind) if kind.is_made());
-    inputs.iter().any(|input| is_made(*input)) || !args.iter().any(|arg| matches!(arg, ArgType::Exact(ty) if is_made(*ty)))
-}
-
 fn fits(made: &MadeCasts, args: &[ArgType], inputs: &[SqlType]) -> bool {
     args.iter().zip(inputs).all(|(arg, input)| match arg {
         ArgType::Exact(ty) => casts_implicitly(*input, *ty) || made.is_implicit(*input, *ty),
@@ -169,7 +163,7 @@ fn fits(made: &MadeCasts, args: &[ArgType], inputs: &[SqlType]) -> bool {
             is_open(*input) || !input.is_array && matches!(input.scalar, Scalar::Multirange(_))
         }
         ArgType::AnyElement | ArgType::AnyCompatible | ArgType::Any => true,
-    }) && element_of(args, inputs).is_ok()
+    }) && Polymorphs::of(args, inputs).is_some()
 }
 
 /// Whether the cast needs not be written.
@@ -259,59 +253,6 @@ fn keep_by_known_type(made: &MadeCasts, candidates: &mut Vec<Candidate>, inputs:
     }
 }
 
-/// The element type that the polymorphic arguments agree on; `None` when nothing tells.
-fn element_of(args: &[ArgType], inputs: &[SqlType]) -> Result<Option<SqlType>, ()> {
-    let mut element: Option<SqlType> = None;
-    let mut compatible: Option<SqlType> = None;
-    for (arg, input) in args.iter().zip(inputs).filter(|(_, input)| !is_open(**input)) {
-        let input = input.without_typmod();
-        match arg {
-            ArgType::AnyElement | ArgType::AnyNonArray | ArgType::AnyEnum => agree(&mut element, input)?,
-            ArgType::AnyArray => agree(&mut element, input.element())?,
-            ArgType::AnyCompatible | ArgType::AnyCompatibleNonArray => widen(&mut compatible, input)?,
-            ArgType::AnyCompatibleArray => widen(&mut compatible, input.element())?,
-            ArgType::AnyRange | ArgType::AnyMultirange => agree(&mut element, range_element(input).ok_or(())?)?,
-            ArgType::AnyCompatibleRange | ArgType::AnyCompatibleMultirange => {
-                widen(&mut compatible, range_element(input).ok_or(())?)?;
-            }
-            ArgType::Any | ArgType::Exact(_) => {}
-        }
-    }
-    // Ranges are not cast to other ones.
-    let keeps = |(arg, input): (&ArgType, &SqlType)| {
-        !matches!(arg, ArgType::AnyCompatibleRange | ArgType::AnyCompatibleMultirange)
-            || is_open(*input)
-            || range_element(*input) == compatible
-    };
-    if args.iter().zip(inputs).all(keeps) { Ok(element.or(compatible)) } else { Err(()) }
-}
-
-/// The type of the ends of a type's ranges.
-fn range_element(ty: SqlType) -> Option<SqlType> {
-    match ty.scalar {
-        Scalar::Range(kind) | Scalar::Multirange(kind) if !ty.is_array => Some(kind.element().into()),
-        _ => None,
-    }
-}
-
-fn agree(slot: &mut Option<SqlType>, ty: SqlType) -> Result<(), ()> {
-    match slot {
-        Some(before) if *before != ty => Err(()),
-        _ => {
-            *slot = Some(ty);
-            Ok(())
-        }
-    }
-}
-
-fn widen(slot: &mut Option<SqlType>, ty: SqlType) -> Result<(), ()> {
-    *slot = Some(match *slot {
-        Some(before) => common_types::of_two(before, ty).ok_or(())?,
-        None => ty,
-    });
-    Ok(())
-}
-
 /// What a call makes of its arguments' types.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Signature {
@@ -323,12 +264,8 @@ pub struct Signature {
 impl Signature {
     /// That of a candidate that is called with arguments of these types.
     pub(crate) fn of(candidate: &Candidate, inputs: &[SqlType]) -> Result<Self> {
-        let element = element_of(&candidate.args, inputs).unwrap_or(None);
-        let polymorphic = |arg: ArgType| -> Result<SqlType> {
-            // Nothing but open arguments: `anycompatible` is text then, as the common type of open expressions is.
-            let element = if arg.is_compatible() { element.or(Some(Scalar::Text.into())) } else { element };
-            of_element(arg, element, inputs).ok_or(FunctionError::UndecidedPolymorphic)
-        };
+        let polymorphs = Polymorphs::of(&candidate.args, inputs).unwrap_or_default();
+        let polymorphic = |arg: ArgType| polymorphs.concrete(arg);
         let target = |arg: &ArgType| if *arg == ArgType::Any { Ok(None) } else { polymorphic(*arg).map(Some) };
         Ok(Self { args: candidate.args.iter().map(target).collect::<Result<_>>()?, result: polymorphic(candidate.definition.result)? })
     }
@@ -379,35 +316,9 @@ pub(crate) fn apply(cx: &ExprContext<'_>, candidate: &Candidate, args: Vec<Typed
         return Ok(rule(&Build { cx, name, result }, cast)?.collated(collation));
     }
     let types = cast.iter().map(|a| a.ty.without_typmod()).collect();
-    if candidate.spreads {
-        let args = cast.into_iter().map(|a| a.expr).collect();
-        return Ok(TypedExpr::new(call_spread(definition, types, result, args), result).collated(collation));
-    }
-    let call = call_expr(definition, types, result, cast.into_iter().map(|a| a.expr).collect());
-    Ok(TypedExpr::new(call, result).collated(collation))
-}
-
-/// The type that a polymorphic one stands for; of the types of ranges over an element type it is that of an argument.
-fn of_element(arg: ArgType, element: Option<SqlType>, inputs: &[SqlType]) -> Option<SqlType> {
-    let ranges = |wanted: fn(RangeKind) -> Scalar| {
-        inputs.iter().filter(|input| !input.is_array).find_map(|input| match input.scalar {
-            Scalar::Range(kind) | Scalar::Multirange(kind) if wanted(kind) == input.scalar => Some(input.without_typmod()),
-            Scalar::Range(kind) | Scalar::Multirange(kind) => Some(wanted(kind).into()),
-            _ => None,
-        })
-    };
-    match arg {
-        ArgType::AnyRange | ArgType::AnyCompatibleRange => ranges(Scalar::Range),
-        ArgType::AnyMultirange | ArgType::AnyCompatibleMultirange => ranges(Scalar::Multirange),
-        ArgType::Exact(ty) => Some(ty),
-        ArgType::AnyArray | ArgType::AnyCompatibleArray => element.map(SqlType::array_of),
-        _ => element,
-    }
-}
-
-/// The type that a polymorphic one is when arguments of these types are given; `None` when nothing tells.
-pub(crate) fn concrete(args: &[ArgType], wanted: ArgType, inputs: &[SqlType]) -> Option<SqlType> {
-    of_element(wanted, element_of(args, inputs).ok()?, inputs)
+    let function = LiftedFunction::new(definition, types, result);
+    let function = if candidate.spreads { function.spreading() } else { function }.collated(collation.collation());
+    Ok(TypedExpr::new(function.of(cast.into_iter().map(|a| a.expr).collect()), result).collated(collation))
 }
 
 /// The types of arguments as error messages list them.

@@ -44,8 +44,8 @@ pub fn binary_operator(cx: &ExprContext<'_>, op: &str, left: TypedExpr, right: T
     let types = [left.ty, right.ty];
     let shown = if symbol == "=" { "=" } else { op };
     match select_operator(cx.casts(), registry::named(symbol), &types) {
-        // Their `=` compares sizes, and knows nothing of NULL.
-        Selection::Found(_) if op.starts_with("IS") && types.iter().any(|ty| matches!(ty.scalar, Scalar::Geometry(_))) => {
+        // An `=` that is a function knows nothing of NULL.
+        Selection::Found(candidate) if op.starts_with("IS") && !matches!(candidate.definition.body, crate::definition::Body::Build(_)) => {
             let equal = binary_operator(cx, "=", left.clone(), right.clone())?.expr.is_true();
             let same = equal.or(refreshed(cx, left).expr.is_null().and(refreshed(cx, right).expr.is_null()));
             Ok(TypedExpr::new(if op == "IS DISTINCT FROM" { !same } else { same }, Scalar::Bool))

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use common::composites::version_of;
 use common::datum::Datum;
 use common::ids::Oid;
-use common::types::SqlType;
+use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, Volatility};
 
@@ -17,7 +17,8 @@ use crate::casts::made::MadeCasts;
 use crate::context::ExprContext;
 use crate::definition::{ArgType, Body, Definition};
 use crate::error::{FunctionError, Result};
-use crate::lifted::{LiftedFunction, call_expr};
+use crate::library::{multiranges, ranges};
+use crate::lifted::LiftedFunction;
 use crate::registry;
 use crate::resolution::{Candidate, Selection, cast_arguments, select_among, select_operator_among};
 use crate::typed_expr::TypedExpr;
@@ -90,6 +91,8 @@ pub struct Routine {
     pub is_strict: bool,
     /// The body of a function in SQL, if it means the same in the place of a call.
     pub sql: Option<String>,
+    /// It came with the type of ranges or multiranges that it returns, and has no body.
+    pub is_constructor: bool,
 }
 
 /// What is called under another name: an operator's or a cast's function.
@@ -284,7 +287,7 @@ pub fn choose(
     // Of those that differ by a domain only, the first one wins.
     let others = |routine: &Routine| routine.parameters.iter().zip(types).filter(|(parameter, ty)| !parameter.is_called(**ty)).count();
     let mut routines: Vec<&Arc<Routine>> = routines.iter().collect();
-    routines.sort_by_key(|routine| others(routine));
+    routines.sort_by_key(|routine| (routine.is_variadic, others(routine)));
     for routine in routines {
         let Some(places) = routine.places(positional, names) else { continue };
         let last = routine.parameters.len().saturating_sub(1);
@@ -343,7 +346,12 @@ pub fn call(cx: &ExprContext<'_>, routine: &Routine, args: Vec<TypedExpr>, row: 
     let result = row.unwrap_or(result);
     let types = cast.iter().map(|arg| arg.ty.without_typmod()).collect();
     let args = cast.into_iter().map(|arg| crate::casts::canonical(arg).expr).collect();
-    Ok(TypedExpr::new(call_expr(definition, types, result, args), result))
+    let call = match result.scalar {
+        Scalar::Range(_) if routine.is_constructor => registry::call_hidden(ranges::CONSTRUCTOR, types, result, args),
+        Scalar::Multirange(_) if routine.is_constructor => registry::call_hidden(multiranges::CONSTRUCTOR, types, result, args),
+        _ => LiftedFunction::new(definition, types, result).of(args),
+    };
+    Ok(TypedExpr::new(call, result))
 }
 
 /// The type that one of a signature with these parameters is when values of these types are given; `None` when nothing tells.
@@ -353,14 +361,15 @@ pub fn concrete(parameters: &[RoutineType], wanted: &RoutineType, given: &[SqlTy
     if let Some(last) = args.last().copied().filter(|_| given.len() > args.len()) {
         args.resize(given.len(), last);
     }
-    crate::resolution::concrete(&args, wanted.signature(), given)
+    crate::polymorphs::Polymorphs::of(&args, given)?.concrete(wanted.signature()).ok()
 }
 
 /// A call of an aggregate for an array of the values of the rows.
 pub fn call_aggregate(routine: &Routine, rows: TypedExpr, given: &[SqlType]) -> Result<TypedExpr> {
     let parameters: Vec<RoutineType> = routine.parameters.iter().map(|parameter| parameter.ty.clone()).collect();
     let result = concrete(&parameters, &routine.result, given).ok_or(FunctionError::UndecidedPolymorphic)?;
-    let call = call_expr(routine.definition(), vec![rows.ty.without_typmod()], result, vec![crate::casts::canonical(rows).expr]);
+    let call =
+        LiftedFunction::new(routine.definition(), vec![rows.ty.without_typmod()], result).of(vec![crate::casts::canonical(rows).expr]);
     Ok(TypedExpr::new(call, result))
 }
 

@@ -18,6 +18,7 @@
 //! | text family, bit strings | the bytes and a 0 (text holds no 0); char(n) without trailing blanks |
 //! | bytea, and what travels as bytes | 0 escaped as 0 255, ended by 0 0 |
 //! | jsonb | see [`crate::json_key`] |
+//! | ranges that are not their own keys | as in [`common::ranges`], with the values as here |
 //! | uuid | 16 bytes |
 //! | interval | its length in microseconds, 16 bytes |
 //! | rows | each column as a column, ended by 0 |
@@ -31,7 +32,8 @@ use common::datum::Datum;
 use common::floats;
 use common::interval::Interval;
 use common::numeric::Numeric;
-use common::types::{RangeKind, Scalar, SqlType};
+use common::ranges;
+use common::types::{Scalar, SqlType};
 use common::{byte_form, object_name};
 use serde::{Deserialize, Serialize};
 
@@ -64,12 +66,9 @@ impl KeyColumn {
 
     /// Whether values of this type have an order that keys keep.
     pub fn is_ordered(self) -> bool {
-        // The bytes of a numrange have display scales in them.
         !matches!(
             self.ty.scalar,
-            Scalar::Range(RangeKind::Num)
-                | Scalar::Multirange(RangeKind::Num)
-                | Scalar::Json
+            Scalar::Json
                 | Scalar::Jsonpath
                 | Scalar::Void
                 | Scalar::Unknown
@@ -203,6 +202,12 @@ fn encode_value(ty: SqlType, value: &Datum, out: &mut Vec<u8>) -> Result<(), Key
             out.extend_from_slice(text.as_bytes());
             out.push(0);
         }
+        Datum::Bytea(v) if let Some(kind) = ty.scalar.range_kind().filter(|kind| !kind.is_own_key()) => {
+            let bound = |bytes: &[u8], out: &mut Vec<u8>| {
+                kind.take_value(bytes).and_then(|(value, used)| encode_value(kind.element(), &value, out).ok().map(|()| used))
+            };
+            ranges::recode(v, ty.scalar, out, bound).ok_or(KeyError::WrongValue(ty))?;
+        }
         Datum::Bytea(v) if ty.scalar.is_row() => {
             let mut columns = composites::decode_record(v).map_err(|_| KeyError::WrongValue(ty))?;
             if let Some(definition) = ty.row_definition() {
@@ -269,6 +274,13 @@ fn decode_value(ty: SqlType, bytes: &[u8]) -> Option<(Datum, usize)> {
             let (value, used) = decode_numeric(bytes)?;
             (Datum::Numeric(value), used)
         }
+        Scalar::Range(kind) | Scalar::Multirange(kind) if !kind.is_own_key() => {
+            let mut range = Vec::new();
+            let used = ranges::recode(bytes, ty.scalar, &mut range, |bytes, out| {
+                decode_value(kind.element(), bytes).and_then(|(value, used)| kind.put_value(&value, out).map(|()| used))
+            })?;
+            (Datum::Bytea(range.into()), used)
+        }
         Scalar::Bytea | byte_form!() => decode_bytea(bytes)?,
         Scalar::Uuid => (Datum::Uuid(fixed(bytes)?), 16),
         Scalar::Interval => {
@@ -285,7 +297,7 @@ fn decode_value(ty: SqlType, bytes: &[u8]) -> Option<(Datum, usize)> {
             let (text, used) = json_key::decode(bytes)?;
             (Datum::Text(text), used)
         }
-        Scalar::Json | Scalar::Jsonpath | Scalar::Unknown | Scalar::Void => return None,
+        Scalar::Json | Scalar::Jsonpath | Scalar::Unknown | Scalar::Void | Scalar::Array(_) => return None,
     })
 }
 

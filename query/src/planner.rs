@@ -40,7 +40,7 @@ use crate::lost_order::{KeepWrittenSorts, SortWhereOrderIsLost};
 use crate::outer_constants::ForgetOuterConstants;
 use crate::recursion::OwnRecursion;
 use crate::scatter_rule::{Colocate, PushIntoScatter};
-use crate::simplify::Simplify;
+use crate::simplify::{Simplify, check_constants};
 use crate::yielding::YieldBetweenBatches;
 
 /// Bytes that a merge of ordered streams may read ahead.
@@ -107,10 +107,16 @@ impl Planner {
     /// The plan with all logical rules applied. It may keep placeholders. A plan that [`is_cacheable`] says yes to serves other statements too.
     pub fn optimise(&self, plan: &LogicalPlan, context: &Arc<StatementContext>) -> Result<LogicalPlan, Report> {
         let state = self.state_for(context);
-        let plan = correlation::prepare(plan.clone())
+        let optimised = correlation::prepare(plan.clone())
             .and_then(|plan| self.analyzer.execute_and_check(plan, state.config_options(), |_, _| {}))
-            .and_then(|plan| state.optimizer().optimize(plan, &state, |_, _| {}));
-        plan.map_err(|e| report(&e))
+            .and_then(|plan| state.optimizer().optimize(plan, &state, |_, _| {}))
+            .map_err(|e| report(&e))?;
+        // What a stable function answers is no constant to PostgreSQL, and a parameter may yet rule a branch out.
+        let is_settled = || is_cacheable(plan) && !plan_has_part(plan, |part| matches!(part, Expr::Placeholder(_)));
+        match check_constants(&optimised, state.execution_props()) {
+            Err(error) if is_settled() => Err(report(&error)),
+            _ => Ok(optimised),
+        }
     }
 
     /// The plan with values in place of its placeholders.

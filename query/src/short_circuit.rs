@@ -6,10 +6,11 @@
 
 use std::sync::Arc;
 
+use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::{split_binary_owned, split_conjunction_owned};
-use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator, lit, when};
+use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator, binary_expr, case, lit, when};
 use functions::effects::needs_guard;
 
 use crate::filter_placement::filtered;
@@ -74,15 +75,29 @@ fn in_turn(conditions: Vec<Expr>, any: bool) -> Expr {
     Expr::Case(Case::new(None, conditions.into_iter().map(decides).collect(), Some(Box::new(lit(!any)))))
 }
 
-/// Any expression. To tell NULL from the truth values, operands are asked twice: volatile ones stay as they are.
+/// Any expression. To tell NULL from the truth values, operands are asked twice, unless one is volatile.
 fn value(expr: Expr, nesting_left: usize) -> Result<Expr> {
     let Some(nesting_left) = nesting_left.checked_sub(1) else { return Ok(expr) };
     let guarded = expr.transform_down(|part| {
-        if chain_of(&part).is_none() || part.is_volatile() {
-            return Ok(Transformed::no(part));
+        let Some(op) = chain_of(&part) else { return Ok(Transformed::no(part)) };
+        if part.is_volatile() {
+            let operands = split_binary_owned(part, op).into_iter().map(|operand| value(operand, nesting_left));
+            let whole = each_once(&operands.collect::<Result<Vec<_>>>()?, op)?;
+            return Ok(Transformed::new(whole, true, TreeNodeRecursion::Jump));
         }
         let is = |truth| has_truth(part.clone(), truth, nesting_left);
         Ok(Transformed::new(when(is(false)?, lit(false)).when(is(true)?, lit(true)).end()?, true, TreeNodeRecursion::Jump))
     })?;
     Ok(guarded.data)
+}
+
+/// AND or OR for which no row computes an operand twice: the second half stands there twice, for other rows.
+fn each_once(operands: &[Expr], op: Operator) -> Result<Expr> {
+    if let [only] = operands {
+        return Ok(only.clone());
+    }
+    let (first, second) = operands.split_at(operands.len().div_ceil(2));
+    let (deciding, second) = (op == Operator::Or, each_once(second, op)?);
+    let behind_null = binary_expr(second.clone(), op, lit(ScalarValue::Boolean(None)));
+    case(each_once(first, op)?).when(lit(deciding), lit(deciding)).when(lit(!deciding), second).otherwise(behind_null)
 }

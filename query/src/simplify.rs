@@ -2,13 +2,13 @@
 //!
 //! This stands in the place of DataFusion's simplifier, some of whose rules change the meaning: they merge IN lists without regard to NULL, and make AND
 //! and OR of a CASE, which then asks a volatile condition twice. Every rule here holds in three-valued logic, and none repeats an operand. A constant that
-//! fails stays as it is, and fails when a row comes to it.
+//! fails stays as it is, for [`check_constants`] or for the first row that comes to it.
 
 use std::sync::Arc;
 
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, DFSchemaRef, ScalarValue};
 use datafusion::error::Result;
 use datafusion::execution::context::ExecutionProps;
@@ -67,6 +67,17 @@ pub(crate) fn computed(expr: &Expr, props: &ExecutionProps) -> Result<Expr> {
     let row = RecordBatch::try_new_with_options(Arc::clone(schema.inner()), Vec::new(), &one)?;
     let value = create_physical_expr(expr, &schema, props, &PhysicalPlanningContext::default())?.evaluate(&row)?;
     Ok(lit(ScalarValue::try_from_array(&value.into_array(1)?, 0)?))
+}
+
+/// The error of a constant that is left in an optimised plan: PostgreSQL tells it whether there are rows or not.
+pub(crate) fn check_constants(plan: &LogicalPlan, props: &ExecutionProps) -> Result<()> {
+    let check = |part: &Expr| {
+        if is_constant(part)? {
+            computed(part, props)?;
+        }
+        Ok(TreeNodeRecursion::Continue)
+    };
+    plan.apply_with_subqueries(|node| node.apply_expressions(|expr| expr.apply(check))).map(drop)
 }
 
 /// Simplifies expressions over the columns of a schema.

@@ -117,6 +117,7 @@ pub(crate) use scope::folded;
 
 use environment::Environment;
 use reading::Reading;
+use rows::MissingRows;
 use scope::{Scope, ScopeTable};
 
 /// Binds one statement.
@@ -159,6 +160,7 @@ pub(crate) struct Binder<'a> {
     column_places: RefCell<HashMap<Column, Location>>,
     /// Whether the next SELECT leaves output columns of an open type open, for a set operation or an INSERT around it.
     keeps_open: Cell<bool>,
+    missing_rows: Cell<MissingRows>,
     /// How many more expressions are bound before the statement is given up.
     steps_left: Cell<usize>,
 }
@@ -174,9 +176,19 @@ pub fn bind(
     settings: &SessionSettings,
     declared: Vec<Option<SqlType>>,
 ) -> Result<Bound> {
-    let parameters = ParameterTypes::new(declared);
-    let (names, is_own) = (statement.names.as_deref(), statement.is_own);
-    let binder = Binder { names, is_own, ..Binder::new(view, settings, &parameters, statement.source()) };
+    bind_with(statement, view, settings, declared, MissingRows::Unmarked)
+}
+
+fn bind_with(
+    statement: &ParsedStatement,
+    view: &dyn CatalogView,
+    settings: &SessionSettings,
+    declared: Vec<Option<SqlType>>,
+    missing_rows: MissingRows,
+) -> Result<Bound> {
+    let parameters = ParameterTypes::new(declared.clone());
+    let (names, is_own, missing_rows) = (statement.names.as_deref(), statement.is_own, Cell::new(missing_rows));
+    let binder = Binder { names, is_own, missing_rows, ..Binder::new(view, settings, &parameters, statement.source()) };
     let mut bound = match &statement.syntax {
         Syntax::Empty => BoundStatement::Empty,
         Syntax::Maintenance(tag) => BoundStatement::Maintenance(tag),
@@ -190,6 +202,9 @@ pub fn bind(
         Syntax::TwoPhase(statement) => BoundStatement::TwoPhase(statement.clone()),
         Syntax::Statement(tree) => binder.statement(tree)?,
     };
+    if binder.missing_rows.get() == MissingRows::Wanted {
+        return bind_with(statement, view, settings, declared, MissingRows::Marked);
+    }
     let mut locking = binder.locking.take();
     binder.settle_fences(&mut bound, &mut locking)?;
     Ok(Bound {
@@ -364,6 +379,7 @@ impl<'a> Binder<'a> {
             open_literals: RefCell::default(),
             column_places: RefCell::default(),
             keeps_open: Cell::new(false),
+            missing_rows: Cell::default(),
             views: RefCell::default(),
             owners: RefCell::default(),
             accesses: RefCell::default(),

@@ -34,6 +34,7 @@ mod fetch_syntax;
 pub mod foreign_key_syntax;
 mod from_syntax;
 pub mod given_rows;
+mod grammar;
 pub mod grant_syntax;
 pub mod inheritance_syntax;
 mod insert_syntax;

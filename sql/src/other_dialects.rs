@@ -1,4 +1,5 @@
-//! What the parser takes because other databases have it: in PostgreSQL's grammar it is a syntax error, and so it is here.
+//! What the parser takes because other databases have it: in PostgreSQL's grammar it is a syntax error, and so it is here. In queries and changes
+//! [`crate::grammar`] has found it before, unless they are very long or stand in another statement.
 //!
 //! The parser's tree tells that such a clause is there, not always where. The place is then looked for in the text, at the clause's word or behind what
 //! stands before it.
@@ -212,14 +213,8 @@ fn of_index(create: &CreateIndex) -> Option<Place> {
     })
 }
 
-/// Refuses what the parser passes over without a trace in its tree.
+/// Refuses what the parser passes over without a trace in its tree: `a int AUTO_INCREMENT`.
 pub(crate) fn refuse_tokens(tokens: &[TokenWithSpan], source: &str) -> Result<(), Report> {
-    refuse_counting_columns(tokens, source)?;
-    refuse_open_fetch(tokens, source)
-}
-
-/// `a int AUTO_INCREMENT`
-fn refuse_counting_columns(tokens: &[TokenWithSpan], source: &str) -> Result<(), Report> {
     let is = |token: &TokenWithSpan, words: &[&str]| matches!(&token.token, Token::Word(word) if word.quote_style.is_none() && words.iter().any(|w| word.value.eq_ignore_ascii_case(w)));
     let mut significant = tokens.iter().filter(|t| !matches!(t.token, Token::Whitespace(_)));
     let mut head = significant.clone().take(4);
@@ -235,39 +230,4 @@ fn refuse_counting_columns(tokens: &[TokenWithSpan], source: &str) -> Result<(),
         before = token;
     }
     Ok(())
-}
-
-/// FETCH FIRST says ROWS and ONLY or WITH TIES.
-fn refuse_open_fetch(tokens: &[TokenWithSpan], source: &str) -> Result<(), Report> {
-    let mut significant = tokens.iter().filter(|t| !matches!(t.token, Token::Whitespace(_))).peekable();
-    let is = |token: Option<&&TokenWithSpan>, words: &[&str]| matches!(token.map(|t| &t.token), Some(Token::Word(word)) if word.quote_style.is_none() && words.iter().any(|w| word.value.eq_ignore_ascii_case(w)));
-    // The first word is the cursor's FETCH.
-    significant.next();
-    while let Some(token) = significant.next() {
-        if !is(Some(&token), &["fetch"]) || !is(significant.peek(), &["first", "next"]) {
-            continue;
-        }
-        significant.next();
-        let mut depth = 0_usize;
-        // How many rows.
-        while let Some(next) = significant.next_if(|next| depth > 0 || !is(Some(next), &["row", "rows"]) && !ends(&next.token)) {
-            match next.token {
-                Token::LParen => depth += 1,
-                Token::RParen => depth = depth.saturating_sub(1),
-                _ => {}
-            }
-        }
-        let said = significant.next_if(|next| is(Some(next), &["row", "rows"])).is_some();
-        if !said || !is(significant.peek(), &["only", "with"]) {
-            return Err(match significant.peek() {
-                Some(token) => near(token, source),
-                None => at_end(source),
-            });
-        }
-    }
-    Ok(())
-}
-
-fn ends(token: &Token) -> bool {
-    matches!(token, Token::RParen | Token::SemiColon | Token::EOF)
 }

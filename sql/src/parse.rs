@@ -1,6 +1,6 @@
 //! Text to syntax trees, with PostgreSQL's syntax errors.
 //!
-//! A text is tokenised once and cut at its semicolons; each piece is parsed for itself. What `sqlparser` does not know is taken out of the
+//! A text is tokenised once and cut at its semicolons; each piece is held against the grammar ([`crate::grammar`]) and parsed for itself. What `sqlparser` does not know is taken out of the
 //! token list before: the partition clause of Partita ([`crate::partition_clause`]), and maintenance commands.
 
 use std::sync::Arc;
@@ -22,6 +22,7 @@ use crate::domain_syntax;
 use crate::escape_strings;
 use crate::fetch_syntax;
 use crate::foreign_key_syntax;
+use crate::grammar;
 use crate::inheritance_syntax;
 use crate::insert_syntax;
 use crate::names::Names;
@@ -39,7 +40,7 @@ use crate::search_cycle;
 use crate::spellings;
 use crate::statistics_syntax;
 use crate::subscript_targets;
-use crate::syntax_errors::furthest_error;
+use crate::syntax_errors::error_of;
 pub use crate::syntax_errors::position_of;
 pub(crate) use crate::syntax_errors::{Places, at_end, char_position, near, offset_of, refusal, syntax_error};
 use crate::table_syntax;
@@ -162,7 +163,10 @@ pub fn parse_statements(text: &str) -> Result<Vec<ParsedStatement>, Report> {
         let start = places.offset(first.span.start);
         let end = places.offset(last.span.end);
         let own = text.get(start..end).unwrap_or(text);
-        refuse_neighbours(piece, &source)?;
+        let faults = [refuse_neighbours(piece, &source), grammar::check(piece, &source)];
+        if let Some(first) = faults.into_iter().filter_map(Result::err).min_by_key(|fault| fault.position) {
+            return Err(at_semicolon(first, &source, end));
+        }
         nesting::refuse_long_chains(piece)?;
         statements.push(parse_piece(piece.to_vec(), own.into(), &source).map_err(|error| at_semicolon(error, &source, end))?);
     }
@@ -351,7 +355,7 @@ fn parse_piece(mut tokens: Vec<TokenWithSpan>, text: Arc<str>, source: &Arc<str>
     let mut parser = Parser::new(&dialect).with_recursion_limit(NESTING_MAX).with_tokens_with_locations(tokens);
     let mut statement = match parser.parse_statement() {
         Ok(statement) if parser.peek_token_ref().token == Token::EOF => table_syntax::into_table(statement),
-        ended => return Err(furthest_error(ended.err(), parser, source)),
+        ended => return Err(error_of(ended.err(), &parser, source)),
     };
     search_cycle::expand(&mut statement)?;
     other_dialects::refuse(&statement, begins, source)?;
@@ -430,7 +434,7 @@ fn join_adjacent_strings(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
 /// Two strings side by side in one line, and a number that runs into a word, are errors.
 fn refuse_neighbours(tokens: &[TokenWithSpan], source: &str) -> Result<(), Report> {
     let mut before: Option<&TokenWithSpan> = None;
-    let mut follows_select = false;
+
     for token in tokens {
         match (before.map(|t| &t.token), &token.token) {
             (Some(Token::SingleQuotedString(_) | Token::EscapedStringLiteral(_)), Token::SingleQuotedString(_)) => {
@@ -445,11 +449,6 @@ fn refuse_neighbours(tokens: &[TokenWithSpan], source: &str) -> Result<(), Repor
             {
                 return Err(Report { message: format!("trailing junk after parameter at or near \"{name}\""), ..near(token, source) });
             }
-            (Some(Token::Word(word)), Token::Word(next))
-                if (word.keyword, next.keyword) == (Keyword::DISTINCT, Keyword::FROM) && follows_select =>
-            {
-                return Err(near(token, source));
-            }
             (_, Token::HexStringLiteral(digits)) => {
                 let offset = Places::new(source).offset(token.span.start);
                 if source[offset..].starts_with('0') {
@@ -459,7 +458,6 @@ fn refuse_neighbours(tokens: &[TokenWithSpan], source: &str) -> Result<(), Repor
             _ => {}
         }
         if !matches!(token.token, Token::Whitespace(_)) {
-            follows_select = before.is_some_and(|before| is_keyword(before, Keyword::SELECT));
             before = Some(token);
         }
     }

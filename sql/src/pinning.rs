@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 use common::error::Report;
 use common::ids::{FIRST_USER_OID, Oid, REFERENCE};
-use common::types::{RangeKind, Scalar, SqlType};
+use common::ranges::RangeKind;
+use common::types::{Scalar, SqlType};
 use functions::context::SessionSettings;
 use sqlparser::ast::{
     ArrayElemTypeDef, BinaryOperator, DataType, Expr, Ident, ObjectName, Query, TableFactor, TypedString, Value, ValueWithSpan, VisitMut,

@@ -423,21 +423,17 @@ fn frame_exclusions(tokens: &mut Vec<TokenWithSpan>) {
         Token::RParen => ")".to_owned(),
         _ => String::new(),
     };
-    let significant: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    for places in significant.windows(4).rev() {
-        let [a, b, c, d] = [0, 1, 2, 3].map(|n| word(&tokens[places[n]]));
-        match [a.as_str(), &b, &c, &d] {
-            ["EXCLUDE", "NO", "OTHERS", ")"] => drop(tokens.drain(places[0]..places[3])),
-            ["EXCLUDE", "CURRENT", "ROW", ")"] => exclude(tokens, places[0], places[3], "current row"),
-            _ => {}
+    for at in (0..tokens.len()).rev() {
+        if !tokens.get(at).is_some_and(|token| is_keyword(token, Keyword::EXCLUDE)) {
+            continue;
         }
-    }
-    let significant: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    for places in significant.windows(3).rev() {
-        let [a, b, c] = [0, 1, 2].map(|n| word(&tokens[places[n]]));
-        match [a.as_str(), &b, &c] {
-            ["EXCLUDE", "GROUP", ")"] => exclude(tokens, places[0], places[2], "group"),
-            ["EXCLUDE", "TIES", ")"] => exclude(tokens, places[0], places[2], "ties"),
+        let (places, words): (Vec<usize>, Vec<String>) =
+            significant(&tokens[at..]).skip(1).take(3).map(|(behind, token)| (at + behind, word(token))).unzip();
+        match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+            ["NO", "OTHERS", ")"] => drop(tokens.drain(at..places[2])),
+            ["CURRENT", "ROW", ")"] => exclude(tokens, at, places[2], "current row"),
+            ["GROUP", ")", ..] => exclude(tokens, at, places[1], "group"),
+            ["TIES", ")", ..] => exclude(tokens, at, places[1], "ties"),
             _ => {}
         }
     }

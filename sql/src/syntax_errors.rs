@@ -2,11 +2,11 @@
 
 use common::error::Report;
 use common::sqlstate::SqlState;
-use sqlparser::keywords::Keyword;
+
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 
-use crate::parse::{is_keyword, tokenize};
+use crate::parse::tokenize;
 
 /// PostgreSQL's syntax error at a token.
 pub(crate) fn near(token: &TokenWithSpan, source: &str) -> Report {
@@ -81,64 +81,10 @@ pub(crate) fn syntax_error(error: ParserError, source: &str) -> Report {
     }
 }
 
-/// The error of a statement at which a parser has failed, or stopped too early: at the first token with which no statement goes on.
-///
-/// When a query in brackets has a fault, the parser tries the brackets as something else, and tells where that fails. So these are parsed again.
-pub(crate) fn furthest_error(error: Option<ParserError>, parser: Parser<'_>, source: &str) -> Report {
-    let of_parser = |error: Option<ParserError>, parser: &Parser<'_>| {
-        let told = error.map(|error| syntax_error(error, source)).filter(|report| !report.message.starts_with("syntax error: "));
-        told.unwrap_or_else(|| near(parser.peek_token_ref(), source))
-    };
-    let mut report = of_parser(error, &parser);
-    let mut tokens = parser.into_tokens();
-    tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
-    let dialect = crate::dialect::PartitaDialect::of(&tokens);
-    let mut from = 0;
-    while let Some(failed) = token_at(&report, &tokens, source) {
-        let keyword_at =
-            |at: usize, keywords: &[Keyword]| tokens.get(at).is_some_and(|token| keywords.iter().any(|k| is_keyword(token, *k)));
-        if keyword_at(failed, &[Keyword::ORDER, Keyword::GROUP]) && !keyword_at(failed + 1, &[Keyword::BY]) {
-            let has_query =
-                (0..failed).any(|at| keyword_at(at, &[Keyword::FROM, Keyword::OVER])) && !keyword_at(failed - 1, &[Keyword::FROM]);
-            return if has_query { tokens.get(failed + 1).map_or_else(|| at_end(source), |next| near(next, source)) } else { report };
-        }
-        // `SELECT * FORM t`: the parser has taken the word for a label, which `t.*` may have.
-        if let [.., before, star, word] = &tokens[..failed]
-            && (before.token == Token::Comma || is_keyword(before, Keyword::SELECT))
-            && star.token == Token::Mul
-            && is_keyword(word, Keyword::NoKeyword)
-        {
-            return near(word, source);
-        }
-        let mut open = Vec::new();
-        for (at, token) in tokens.iter().enumerate().take(failed).skip(from) {
-            match token.token {
-                Token::LParen => open.push(at + 1),
-                Token::RParen => _ = open.pop(),
-                _ => {}
-            }
-        }
-        let Some(query) = open.into_iter().rfind(|at| keyword_at(*at, &[Keyword::SELECT, Keyword::WITH])) else { break };
-        let mut inner = Parser::new(&dialect).with_tokens_with_locations(tokens[query..].to_vec());
-        let again = match inner.parse_query().and_then(|_| inner.expect_token(&Token::RParen)) {
-            // No query may stand here.
-            Ok(_) => return near(&tokens[query], source),
-            Err(error) => of_parser(Some(error), &inner),
-        };
-        if again.position <= report.position {
-            break;
-        }
-        (report, from) = (again, query);
-    }
-    report
-}
-
-/// The place among the tokens that a syntax error tells of.
-fn token_at(report: &Report, tokens: &[TokenWithSpan], source: &str) -> Option<usize> {
-    let position = report.position.filter(|_| report.message.starts_with("syntax error at or near"))?;
-    let (offset, _) = source.char_indices().nth(usize::try_from(position).ok()?.checked_sub(1)?)?;
-    let mut places = Places::new(source);
-    tokens.iter().position(|token| token.span.start.line > 0 && places.offset(token.span.start) == offset)
+/// The error of a statement at which a parser has failed, or stopped too early.
+pub(crate) fn error_of(error: Option<ParserError>, parser: &Parser<'_>, source: &str) -> Report {
+    let told = error.map(|error| syntax_error(error, source)).filter(|report| !report.message.starts_with("syntax error: "));
+    told.unwrap_or_else(|| near(parser.peek_token_ref(), source))
 }
 
 /// One-based position in characters of a byte offset.

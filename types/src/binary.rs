@@ -304,6 +304,7 @@ fn read_scalar(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> 
         Scalar::Macaddr8 => Datum::Bytea(macaddr8::read_binary(input.all())?.to_vec().into()),
         Scalar::Bit | Scalar::Varbit => Datum::Text(bits::read_binary(input.all())?),
         Scalar::Enum(ty) => text_input::parse_enum(read_text(input.all())?, ty)?,
+        Scalar::Array(_) => parse(input.all(), ty.element())?,
         Scalar::Row(ty) if !ty.definition().is_anonymous() => record_text::read_binary(input.all(), ty.definition())?,
         Scalar::Void => Datum::Null,
         Scalar::Record | Scalar::Row(_) => {

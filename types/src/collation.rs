@@ -52,6 +52,11 @@ impl Rules {
         Ok(rules)
     }
 
+    /// The order of two texts, of which different ones may be equal.
+    pub fn compare(&self, a: &str, b: &str) -> std::cmp::Ordering {
+        self.collator.compare(a, b)
+    }
+
     /// Appends what is the same for all texts that the rules hold for equal.
     pub fn write_class(&self, text: &str, out: &mut Vec<u8>) {
         let Ok(()) = self.collator.write_sort_key_to(text, out);

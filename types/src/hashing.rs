@@ -213,9 +213,9 @@ fn of_form(bytes: &[u8], ty: SqlType, seed: Seed) -> u64 {
             let clock = form.first_chunk::<8>().map_or(0, |clock| i64::from_be_bytes(*clock));
             of_integer(clock, seed) ^ of_word(west, seed)
         }),
-        Scalar::Range(kind) => range::from_bytes(bytes, kind).map_or(0, |range| of_range(&range, kind.element().into(), seed)),
+        Scalar::Range(kind) => range::from_bytes(bytes, kind).map_or(0, |range| of_range(&range, kind.element(), seed)),
         Scalar::Multirange(kind) => multirange::from_bytes(bytes, kind)
-            .map_or(0, |ranges| of_parts(ranges.into_iter().map(|range| of_range(&Some(range), kind.element().into(), seed)))),
+            .map_or(0, |ranges| of_parts(ranges.into_iter().map(|range| of_range(&Some(range), kind.element(), seed)))),
         Scalar::PgLsn => of_integer(crate::log_position::from_bytes(bytes).cast_signed(), seed),
         _ => of_bytes(bytes, seed),
     }

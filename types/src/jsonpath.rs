@@ -6,6 +6,7 @@
 mod execute;
 mod lexer;
 mod moments;
+mod object_ids;
 mod parser;
 
 use std::fmt;

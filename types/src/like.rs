@@ -3,7 +3,7 @@
 use common::sqlstate::SqlState;
 
 use crate::error::ValueError;
-use crate::strings::to_lower;
+use crate::letters::Letters;
 
 /// What patterns and texts of LIKE consist of: characters or bytes.
 trait Symbol: Copy + PartialEq {
@@ -34,8 +34,8 @@ pub fn like(text: &str, pattern: &str) -> Result<bool, ValueError> {
 }
 
 /// As [`like`], whatever the letters' case.
-pub fn ilike(text: &str, pattern: &str) -> Result<bool, ValueError> {
-    like(&to_lower(text), &to_lower(pattern))
+pub fn ilike(text: &str, pattern: &str, letters: Letters) -> Result<bool, ValueError> {
+    like(&letters.to_lower(text), &letters.to_lower(pattern))
 }
 
 /// As [`like`], for bytes.

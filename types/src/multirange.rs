@@ -1,10 +1,9 @@
-//! Multiranges: ordered ranges that neither overlap nor touch.
-//!
-//! A multirange travels as bytes whose order is the multiranges': a 1 before each range in the form of [`crate::range`], and a 0 at the end.
+//! Multiranges: ordered ranges that neither overlap nor touch. [`common::ranges`] tells their bytes.
 
 use common::datum::Datum;
+use common::ranges::RangeKind;
 use common::sqlstate::SqlState;
-use common::types::RangeKind;
+use common::types::Scalar;
 
 use crate::datetime_tokens::is_space;
 use crate::error::ValueError;
@@ -33,25 +32,23 @@ pub fn make(ranges: Vec<Range>, kind: RangeKind) -> Result<Multirange, ValueErro
 
 /// The form in which it travels.
 pub fn to_bytes(ranges: &Multirange) -> Vec<u8> {
-    write_ranges(ranges, true)
-}
-
-fn write_ranges(ranges: &Multirange, with_scale: bool) -> Vec<u8> {
     let mut out = Vec::with_capacity(1 + 12 * ranges.len());
     for (lower, upper) in ranges {
         out.push(1);
-        out.extend_from_slice(&range::write(&Some((lower.clone(), upper.clone())), with_scale));
+        out.extend_from_slice(&range::to_bytes(&Some((lower.clone(), upper.clone()))));
     }
     out.push(0);
     out
 }
 
-/// What stands for the multirange where it is compared bytewise.
-pub fn key(bytes: &[u8], kind: RangeKind) -> Vec<u8> {
-    match (kind, from_bytes(bytes, kind)) {
-        (RangeKind::Num, Some(ranges)) => write_ranges(&ranges, false),
-        _ => bytes.to_vec(),
-    }
+/// Reads a value of a type of multiranges or of ranges; XX001 when it is neither.
+pub fn of_either(bytes: &[u8], ty: Scalar) -> Result<Multirange, ValueError> {
+    let found = match ty {
+        Scalar::Range(kind) => range::from_bytes(bytes, kind).map(|range| range.into_iter().collect()),
+        Scalar::Multirange(kind) => from_bytes(bytes, kind),
+        _ => None,
+    };
+    found.ok_or_else(|| ValueError::new(SqlState::DATA_CORRUPTED, "a range is malformed"))
 }
 
 /// Reads what [`to_bytes`] made; `None` when it is something else.
@@ -165,11 +162,6 @@ pub fn read_binary(bytes: &[u8], kind: RangeKind) -> Result<Multirange, ValueErr
         rest = tail;
     }
     make(ranges, kind)
-}
-
-/// A range as a multirange.
-pub fn of_range(range: &Range) -> Multirange {
-    range.iter().cloned().collect()
 }
 
 /// The range from its beginning to its end.

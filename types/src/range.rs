@@ -1,16 +1,11 @@
-//! Ranges: what they are and what is computed with them. [`crate::range_text`] reads and writes them.
-//!
-//! A range travels as bytes whose order is the ranges': 0 for the empty range; else 1, the lower bound (0 when there is none, else 1, the value
-//! in the form of keys, and 0 if it belongs to the range) and the upper bound (2 when there is none, else 1, the value, and 1 if it belongs to
-//! it). Numerics keep their display scale, which [`key`] takes out of the order.
+//! Ranges: what they are and what is computed with them. [`crate::range_text`] reads and writes them; [`common::ranges`] tells their bytes.
 
 use std::cmp::Ordering;
 
 use common::datum::Datum;
-use common::floats;
-use common::numeric::Numeric;
+
+use common::ranges::RangeKind;
 use common::sqlstate::SqlState;
-use common::types::RangeKind;
 
 use crate::calendar::{DATE_INFINITY, DATE_NEGATIVE_INFINITY};
 use crate::datetime;
@@ -23,12 +18,13 @@ pub struct Bound {
     pub value: Option<Datum>,
     pub inclusive: bool,
     pub is_lower: bool,
+    kind: RangeKind,
 }
 
 impl Bound {
     /// An end; where there is no value, it does not belong to the range.
-    pub fn new(value: Option<Datum>, inclusive: bool, is_lower: bool) -> Self {
-        Self { inclusive: inclusive && value.is_some(), value, is_lower }
+    pub fn new(value: Option<Datum>, inclusive: bool, is_lower: bool, kind: RangeKind) -> Self {
+        Self { inclusive: inclusive && value.is_some(), value, is_lower, kind }
     }
 
     /// The order of ends, as places between values: just before an inclusive lower and an exclusive upper one, just behind the others.
@@ -49,7 +45,7 @@ impl Bound {
                     Ordering::Less
                 }
             }
-            (Some(a), Some(b)) => a.sql_cmp(b).then_with(|| self.side().cmp(&other.side())),
+            (Some(a), Some(b)) => order(a, b, self.kind).then_with(|| self.side().cmp(&other.side())),
         }
     }
 
@@ -64,8 +60,13 @@ impl Bound {
 
     /// The other side of the same place.
     pub(crate) fn opposite(&self) -> Self {
-        Self { value: self.value.clone(), inclusive: !self.inclusive && self.value.is_some(), is_lower: !self.is_lower }
+        Self::new(self.value.clone(), !self.inclusive, !self.is_lower, self.kind)
     }
+}
+
+/// The order of two values in ranges; of malformed ones, that of their bytes.
+fn order(a: &Datum, b: &Datum, kind: RangeKind) -> Ordering {
+    crate::order::compare(a, b, kind.element(), kind.collation()).unwrap_or_else(|_| a.sql_cmp(b))
 }
 
 /// A range; `None` is the empty one.
@@ -74,7 +75,7 @@ pub type Range = Option<(Bound, Bound)>;
 /// A range of two ends, in the one form that its kind has; 22000 when the ends are in the wrong order.
 pub fn make(lower: Bound, upper: Bound, kind: RangeKind) -> Result<Range, ValueError> {
     let (Some(a), Some(b)) = (&lower.value, &upper.value) else { return canonical(lower, upper, kind) };
-    match a.sql_cmp(b) {
+    match order(a, b, kind) {
         Ordering::Greater => {
             Err(ValueError::new(SqlState::DATA_EXCEPTION, "range lower bound must be less than or equal to range upper bound"))
         }
@@ -91,15 +92,15 @@ fn canonical(mut lower: Bound, mut upper: Bound, kind: RangeKind) -> Result<Rang
     if let (Some(value), false) = (&lower.value, lower.inclusive)
         && let Some(next) = next(value)?
     {
-        lower = Bound::new(Some(next), true, true);
+        lower = Bound::new(Some(next), true, true, kind);
     }
     if let (Some(value), true) = (&upper.value, upper.inclusive)
         && let Some(next) = next(value)?
     {
-        upper = Bound::new(Some(next), false, false);
+        upper = Bound::new(Some(next), false, false, kind);
     }
     let is_empty =
-        matches!((&lower.value, &upper.value), (Some(a), Some(b)) if a.sql_cmp(b).is_ge() && !(lower.inclusive && upper.inclusive));
+        matches!((&lower.value, &upper.value), (Some(a), Some(b)) if order(a, b, kind).is_ge() && !(lower.inclusive && upper.inclusive));
     Ok((!is_empty).then_some((lower, upper)))
 }
 
@@ -116,17 +117,13 @@ fn next(value: &Datum) -> Result<Option<Datum>, ValueError> {
 
 /// The form in which it travels.
 pub fn to_bytes(range: &Range) -> Vec<u8> {
-    write(range, true)
-}
-
-pub(crate) fn write(range: &Range, with_scale: bool) -> Vec<u8> {
     let Some((lower, upper)) = range else { return vec![0] };
     let mut out = vec![1];
     match &lower.value {
         None => out.push(0),
         Some(value) => {
             out.push(1);
-            put_value(value, with_scale, &mut out);
+            lower.kind.put_value(value, &mut out);
             out.push(u8::from(!lower.inclusive));
         }
     }
@@ -134,38 +131,11 @@ pub(crate) fn write(range: &Range, with_scale: bool) -> Vec<u8> {
         None => out.push(2),
         Some(value) => {
             out.push(1);
-            put_value(value, with_scale, &mut out);
+            lower.kind.put_value(value, &mut out);
             out.push(u8::from(upper.inclusive));
         }
     }
     out
-}
-
-fn put_value(value: &Datum, with_scale: bool, out: &mut Vec<u8>) {
-    match value {
-        Datum::Int4(v) | Datum::Date(v) => out.extend_from_slice(&(v.cast_unsigned() ^ (1 << 31)).to_be_bytes()),
-        Datum::Int8(v) | Datum::Timestamp(v) | Datum::Time(v) => out.extend_from_slice(&(v.cast_unsigned() ^ (1 << 63)).to_be_bytes()),
-        Datum::Numeric(v) => {
-            let form = v.sortable();
-            let end = if with_scale { form.len() } else { Numeric::sortable_prefix_len(&form) };
-            out.extend_from_slice(&form[..end]);
-        }
-        Datum::Float8(v) => out.extend_from_slice(&floats::ordered_bits(*v).to_be_bytes()),
-        // No text has the byte 0.
-        Datum::Text(v) => {
-            out.extend_from_slice(v.as_bytes());
-            out.push(0);
-        }
-        _ => {}
-    }
-}
-
-/// What stands for the range where it is compared bytewise.
-pub fn key(bytes: &[u8], kind: RangeKind) -> Vec<u8> {
-    match (kind, from_bytes(bytes, kind)) {
-        (RangeKind::Num, Some(range)) => write(&range, false),
-        _ => bytes.to_vec(),
-    }
 }
 
 /// Reads what [`to_bytes`] made; `None` when it is something else.
@@ -183,44 +153,29 @@ pub(crate) fn take(bytes: &[u8], kind: RangeKind) -> Option<(Range, &[u8])> {
         let (&marker, tail) = rest.split_first()?;
         rest = tail;
         if marker != 1 {
-            return Some(Bound::new(None, false, is_lower));
+            return Some(Bound::new(None, false, is_lower, kind));
         }
-        let (value, used) = take_value(rest, kind)?;
+        let (value, used) = kind.take_value(rest)?;
         let flag = *rest.get(used)?;
         rest = &rest[used + 1..];
-        Some(Bound::new(Some(value), (flag == 1) != is_lower, is_lower))
+        Some(Bound::new(Some(value), (flag == 1) != is_lower, is_lower, kind))
     };
     let lower = end(true)?;
     let upper = end(false)?;
     Some((Some((lower, upper)), rest))
 }
 
-fn take_value(bytes: &[u8], kind: RangeKind) -> Option<(Datum, usize)> {
-    let int4 = || Some((u32::from_be_bytes(*bytes.first_chunk()?) ^ (1 << 31)).cast_signed());
-    let int8 = || Some((u64::from_be_bytes(*bytes.first_chunk()?) ^ (1 << 63)).cast_signed());
-    Some(match kind {
-        RangeKind::Int4 | RangeKind::PlainInt4 => (Datum::Int4(int4()?), 4),
-        RangeKind::Date | RangeKind::PlainDate => (Datum::Date(int4()?), 4),
-        RangeKind::Int8 | RangeKind::PlainInt8 => (Datum::Int8(int8()?), 8),
-        RangeKind::Ts | RangeKind::Tstz => (Datum::Timestamp(int8()?), 8),
-        RangeKind::Time => (Datum::Time(int8()?), 8),
-        RangeKind::Float8 => (Datum::Float8(floats::from_ordered_bits(u64::from_be_bytes(*bytes.first_chunk()?))), 8),
-        RangeKind::Text => {
-            let end = bytes.iter().position(|byte| *byte == 0)?;
-            (Datum::Text(std::str::from_utf8(&bytes[..end]).ok()?.to_owned()), end + 1)
-        }
-        RangeKind::Num => {
-            let (value, used) = Numeric::from_sortable(bytes)?;
-            (Datum::Numeric(value), used)
-        }
-    })
-}
-
 /// Whether the value lies in the range.
 pub fn contains_value(range: &Range, value: &Datum) -> bool {
     let Some((lower, upper)) = range else { return false };
-    let above = lower.value.as_ref().is_none_or(|l| if lower.inclusive { l.sql_cmp(value).is_le() } else { l.sql_cmp(value).is_lt() });
-    let below = upper.value.as_ref().is_none_or(|u| if upper.inclusive { u.sql_cmp(value).is_ge() } else { u.sql_cmp(value).is_gt() });
+    let above = lower
+        .value
+        .as_ref()
+        .is_none_or(|l| if lower.inclusive { order(l, value, lower.kind).is_le() } else { order(l, value, lower.kind).is_lt() });
+    let below = upper
+        .value
+        .as_ref()
+        .is_none_or(|u| if upper.inclusive { order(u, value, upper.kind).is_ge() } else { order(u, value, upper.kind).is_gt() });
     above && below
 }
 
@@ -259,7 +214,7 @@ pub fn begins_no_earlier(a: &Range, b: &Range) -> bool {
 /// Whether nothing lies between the end of one and the beginning of the other, and neither do they overlap.
 fn meet(upper: &Bound, lower: &Bound, kind: RangeKind) -> bool {
     let (Some(a), Some(b)) = (&upper.value, &lower.value) else { return false };
-    match a.sql_cmp(b) {
+    match order(a, b, kind) {
         Ordering::Equal => upper.inclusive != lower.inclusive,
         Ordering::Less => {
             let between = make(upper.opposite(), lower.opposite(), kind);
@@ -333,8 +288,8 @@ mod tests {
     use super::*;
 
     fn range(lower: i32, upper: i32, flags: &str) -> Range {
-        let lower = Bound::new(Some(Datum::Int4(lower)), flags.starts_with('['), true);
-        make(lower, Bound::new(Some(Datum::Int4(upper)), flags.ends_with(']'), false), RangeKind::Int4).unwrap()
+        let lower = Bound::new(Some(Datum::Int4(lower)), flags.starts_with('['), true, RangeKind::Int4);
+        make(lower, Bound::new(Some(Datum::Int4(upper)), flags.ends_with(']'), false, RangeKind::Int4), RangeKind::Int4).unwrap()
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Reading and writing ranges: `[1,5)`, `(,"2024-01-01 00:00:00"]`, `empty`; and their wire form.
 
 use common::datum::Datum;
+use common::ranges::RangeKind;
 use common::sqlstate::SqlState;
-use common::types::RangeKind;
 
 use crate::datetime_tokens::is_space;
 use crate::error::ValueError;
@@ -52,9 +52,9 @@ pub fn parse(text: &str, kind: RangeKind, settings: &FormatSettings) -> Result<R
     if !skip_space(&rest[1..]).is_empty() {
         return Err(malformed(text, "Junk after right parenthesis or bracket."));
     }
-    let element = kind.element().into();
+    let element = kind.element();
     let value = |bound: Option<String>| bound.map(|bound| text_input::parse(&bound, element, settings)).transpose();
-    make(Bound::new(value(lower)?, lower_inclusive, true), Bound::new(value(upper)?, upper_inclusive, false), kind)
+    make(Bound::new(value(lower)?, lower_inclusive, true, kind), Bound::new(value(upper)?, upper_inclusive, false, kind), kind)
 }
 
 /// The text of a bound, and what comes behind it; `None` when there is no bound.
@@ -92,7 +92,7 @@ pub fn write(range: &Range, kind: RangeKind, settings: &FormatSettings, out: &mu
 
 fn write_bound(value: Option<&Datum>, kind: RangeKind, settings: &FormatSettings, out: &mut Vec<u8>) {
     let Some(value) = value else { return };
-    let text = text_output::to_text(value, kind.element().into(), settings);
+    let text = text_output::to_text(value, kind.element(), settings);
     let special = |c: char| matches!(c, '"' | '\\' | '(' | ')' | '[' | ']' | ',') || c.is_ascii() && is_space(c as u8);
     if text.is_empty() || text.contains(special) {
         out.push(b'"');
@@ -121,7 +121,7 @@ pub fn write_binary(range: &Range, kind: RangeKind, out: &mut Vec<u8>) {
     for value in [&lower.value, &upper.value].into_iter().flatten() {
         let start = out.len();
         out.extend_from_slice(&[0; 4]);
-        binary::write(value, kind.element().into(), out);
+        binary::write(value, kind.element(), out);
         let length = (out.len() - start - 4) as i32;
         out[start..start + 4].copy_from_slice(&length.to_be_bytes());
     }
@@ -142,9 +142,9 @@ pub fn read_binary(bytes: &[u8], kind: RangeKind) -> Result<Range, ValueError> {
         let length = usize::try_from(i32::from_be_bytes(*length)).map_err(|_| short())?;
         let (value, tail) = tail.split_at_checked(length).ok_or_else(short)?;
         rest = tail;
-        binary::parse(value, kind.element().into()).map(Some)
+        binary::parse(value, kind.element()).map(Some)
     };
     let lower = value(flags & NO_LOWER != 0)?;
     let upper = value(flags & NO_UPPER != 0)?;
-    make(Bound::new(lower, flags & LOWER_INCLUSIVE != 0, true), Bound::new(upper, flags & UPPER_INCLUSIVE != 0, false), kind)
+    make(Bound::new(lower, flags & LOWER_INCLUSIVE != 0, true, kind), Bound::new(upper, flags & UPPER_INCLUSIVE != 0, false, kind), kind)
 }

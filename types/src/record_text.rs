@@ -1,6 +1,7 @@
 //! Reading and writing rows: `(1,"a b",)` and the binary form.
 
 use bytes::Bytes;
+use common::collations::Collation;
 use common::composites::{RecordReader, RowDefinition, decode_record, encode_record};
 use common::datum::Datum;
 use common::row::Field;
@@ -120,6 +121,17 @@ pub fn visible_columns(bytes: &[u8], ty: SqlType) -> Result<Vec<(SqlType, Datum)
     }
 }
 
+/// The same, each with the collation that the row's type tells of it.
+pub fn collated_columns(bytes: &[u8], ty: SqlType) -> Result<Vec<(SqlType, Datum, Option<Collation>)>, ValueError> {
+    let mut attributes = ty.row_definition().into_iter().flat_map(RowDefinition::visible);
+    let collated = |(ty, value): (SqlType, Datum)| match attributes.next() {
+        // The definition knows the collations in an anonymous row too.
+        Some((_, attribute)) => (if ty.scalar.is_row() { attribute.ty } else { ty }, value, attribute.collation),
+        None => (ty, value, None),
+    };
+    Ok(visible_columns(bytes, ty)?.into_iter().map(collated).collect())
+}
+
 fn malformed(text: &str, detail: &str) -> ValueError {
     ValueError::Other {
         sqlstate: SqlState::INVALID_TEXT_REPRESENTATION,
@@ -237,7 +249,8 @@ mod tests {
     use super::*;
 
     fn pair() -> RowDefinition {
-        let attribute = |name: &str, ty: Scalar| Attribute { name: name.into(), ty: ty.into(), domain: None, dropped: false };
+        let attribute =
+            |name: &str, ty: Scalar| Attribute { name: name.into(), ty: ty.into(), domain: None, dropped: false, collation: None };
         let attributes = vec![attribute("a", Scalar::Int4), attribute("b", Scalar::Text)];
         RowDefinition { oid: Oid(9), array_oid: Oid(10), name: "pair".into(), display_name: "pair".into(), attributes }
     }

@@ -1,27 +1,30 @@
 //! Bracket expressions: `[a-z[:digit:]_]`.
 
+use std::sync::Arc;
+
+use regex_syntax::hir::ClassUnicode;
+
 use crate::error::ValueError;
 use crate::regexp_parse::{Escape, Parser, bad_escape, invalid};
-use crate::regexp_syntax::{Node, character, class, collating_element};
+use crate::regexp_syntax::{Node, class, collating_element};
 
 /// One item between brackets.
 enum Item {
     Character(char),
-    /// Written for the engines.
-    Class(String),
+    Class(ClassUnicode),
 }
 
 impl Parser<'_> {
     /// What follows the opening bracket.
     pub(crate) fn brackets(&mut self) -> Result<Node, ValueError> {
         if self.take("[:<:]]") {
-            return Ok(Node::Place(r"\b{start}".into()));
+            return Ok(Node::Place(self.options.word_place('m')));
         }
         if self.take("[:>:]]") {
-            return Ok(Node::Place(r"\b{end}".into()));
+            return Ok(Node::Place(self.options.word_place('M')));
         }
         let negated = self.take("^");
-        let mut out = String::from(if negated { "[^" } else { "[" });
+        let mut out = ClassUnicode::empty();
         let mut first = true;
         while first || !self.take("]") {
             let item = self.item()?;
@@ -34,22 +37,18 @@ impl Parser<'_> {
                     if low > high {
                         return Err(bad_range());
                     }
-                    out.push_str(&format!("{}-{}", character(low), character(high)));
+                    out.union(&self.options.range(low, high));
                     // A range is no end of another.
                     if self.rest.starts_with('-') && !self.rest.starts_with("-]") {
                         return Err(bad_range());
                     }
                 }
                 (Item::Class(_), true) => return Err(bad_range()),
-                (Item::Character(c), false) => out.push_str(&character(c)),
-                (Item::Class(class), false) => out.push_str(&class),
+                (Item::Character(c), false) => out.union(&self.options.range(c, c)),
+                (Item::Class(class), false) => out.union(&class),
             }
         }
-        if negated && self.options.newline_stops {
-            out.push_str(r"\n");
-        }
-        out.push(']');
-        Ok(Node::Atom(out))
+        Ok(if negated { self.options.all_but(out) } else { Node::Atom(Arc::new(out)) })
     }
 
     fn item(&mut self) -> Result<Item, ValueError> {
@@ -65,10 +64,7 @@ impl Parser<'_> {
         match self.next().ok_or_else(unbalanced)? {
             '\\' => Ok(match self.escape()? {
                 Escape::Character(c) => Item::Character(c),
-                Escape::Class(name, negated) => {
-                    let class = class(name).unwrap_or_default();
-                    Item::Class(if negated { format!("[^{class}]") } else { class.to_owned() })
-                }
+                Escape::Class(class) => Item::Class(class),
                 Escape::Place(_) => return Err(bad_escape()),
                 Escape::Digits if self.reference().is_some() => return Err(bad_escape()),
                 Escape::Digits => Item::Character(self.octal()?),
@@ -80,7 +76,7 @@ impl Parser<'_> {
     fn named_class(&self, name: &str) -> Result<Item, ValueError> {
         // Letters of either case are any letters.
         let name = if self.options.ignores_case && matches!(name, "upper" | "lower") { "alpha" } else { name };
-        class(name).map(|class| Item::Class(class.to_owned())).ok_or_else(|| invalid("invalid character class"))
+        class(name, self.options.letters).map(Item::Class).ok_or_else(|| invalid("invalid character class"))
     }
 }
 

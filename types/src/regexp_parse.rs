@@ -3,21 +3,29 @@
 //! An expression may begin with a director (`***:`, `***=`) and with options in `(?…)`; then come branches of quantified atoms and
 //! constraints. Brackets are in [`crate::regexp_brackets`].
 
+use std::collections::HashMap;
+use std::sync::Arc;
+
 use common::sqlstate::SqlState;
+use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange, Look};
 
 use crate::error::ValueError;
+use crate::letters::Letters;
 use crate::regexp_posix::{Flavor, as_advanced};
-use crate::regexp_syntax::{Node, character, class};
+use crate::regexp_syntax::{Count, Node, Preference, characters, class};
 
 /// Quantifiers count no further.
 const REPEATS_MAX: u32 = 255;
 /// Groups nest no deeper.
 const DEPTH_MAX: usize = 200;
+/// The groups that back references name are no longer together, in bytes: each reference has a copy.
+const REFERRED_MAX: usize = 1 << 18;
 
 /// How an expression is read and matched.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Options {
     pub(crate) ignores_case: bool,
+    pub(crate) letters: Letters,
     /// Blanks and comments do not count.
     pub(crate) expanded: bool,
     /// `.` and negated brackets do not match a newline.
@@ -31,6 +39,40 @@ pub(crate) struct Options {
 }
 
 impl Options {
+    /// The characters from one to another; in either case, where that is ignored.
+    pub(crate) fn range(self, low: char, high: char) -> ClassUnicode {
+        let mut class = characters(low, high);
+        if self.ignores_case {
+            let others = (low..=high).flat_map(|c| [self.letters.lower(c), self.letters.upper(c)]).filter(|c| !(low..=high).contains(c));
+            class.union(&ClassUnicode::new(others.map(|c| ClassUnicodeRange::new(c, c))));
+        }
+        class
+    }
+
+    fn character(self, c: char) -> Node {
+        Node::Atom(Arc::new(self.range(c, c)))
+    }
+
+    /// Any other character than these, as `.` and `[^…]` mean it.
+    pub(crate) fn all_but(self, mut class: ClassUnicode) -> Node {
+        if self.newline_stops {
+            class.union(&characters('\n', '\n'));
+        }
+        class.negate();
+        Node::Atom(Arc::new(class))
+    }
+
+    /// The place beside words that `\m`, `\M`, `\y` or `\Y` means.
+    pub(crate) fn word_place(self, letter: char) -> Look {
+        let (all, ascii) = match letter {
+            'm' => (Look::WordStartUnicode, Look::WordStartAscii),
+            'M' => (Look::WordEndUnicode, Look::WordEndAscii),
+            'y' => (Look::WordUnicode, Look::WordAscii),
+            _ => (Look::WordUnicodeNegate, Look::WordAsciiNegate),
+        };
+        if self.letters == Letters::All { all } else { ascii }
+    }
+
     /// Applies an option's letter; `false` when it is none.
     pub(crate) fn apply(&mut self, letter: char) -> bool {
         match letter {
@@ -63,6 +105,10 @@ pub(crate) fn invalid(reason: &str) -> ValueError {
     ValueError::new(SqlState::INVALID_REGULAR_EXPRESSION, format!("invalid regular expression: {reason}"))
 }
 
+pub(crate) fn too_complex() -> ValueError {
+    invalid("regular expression is too complex")
+}
+
 pub(crate) fn bad_quantifier() -> ValueError {
     invalid("quantifier operand invalid")
 }
@@ -78,9 +124,8 @@ fn unbalanced() -> ValueError {
 /// What an escape means.
 pub(crate) enum Escape {
     Character(char),
-    /// A class, and whether it is negated.
-    Class(&'static str, bool),
-    Place(&'static str),
+    Class(ClassUnicode),
+    Place(Look),
     Digits,
 }
 
@@ -107,12 +152,12 @@ pub(crate) fn parse(text: &str, mut options: Options) -> Result<Parsed, ValueErr
         rest = &after[end + 1..];
     }
     if options.literal {
-        let node = Node::Sequence(rest.chars().map(|c| Node::Atom(character(c))).collect());
+        let node = Node::Sequence(rest.chars().map(|c| options.character(c)).collect());
         return Ok(Parsed { node, options, groups: 0 });
     }
     let advanced = options.posix.map(|flavor| as_advanced(rest, flavor));
     let rest = advanced.as_deref().unwrap_or(rest);
-    let mut parser = Parser { rest, options, opened: 0, closed: Vec::new(), depth: 0, in_look: false };
+    let mut parser = Parser { rest, options, opened: 0, closed: HashMap::new(), referred: 0, depth: 0, in_look: false };
     let node = parser.branches()?;
     if parser.rest.is_empty() { Ok(Parsed { node, options, groups: parser.opened }) } else { Err(unbalanced()) }
 }
@@ -121,8 +166,9 @@ pub(crate) struct Parser<'a> {
     pub(crate) rest: &'a str,
     pub(crate) options: Options,
     opened: usize,
-    /// The groups that are complete: back references may name them.
-    closed: Vec<usize>,
+    /// The groups that are complete: back references may name them. What each is like, and how long it is written.
+    closed: HashMap<usize, (Node, usize)>,
+    referred: usize,
     depth: usize,
     in_look: bool,
 }
@@ -181,8 +227,15 @@ impl Parser<'_> {
             let part = self.part()?;
             parts.push(self.quantified(part)?);
         }
+        // As PostgreSQL has it: what `{1,1}` prefers does not count for a group that ends its branch and prefers nothing itself.
+        if let Some(Node::Repeat { inner, count: Count::ONCE, preference }) = parts.last_mut()
+            && inner.preference().is_none()
+            && inner.has(&|node| matches!(node, Node::Group { number: Some(_), .. }))
+        {
+            *preference = None;
+        }
         Ok(match parts.len() {
-            0 => Node::Empty,
+            0 => Node::EMPTY,
             1 => parts.remove(0),
             _ => Node::Sequence(parts),
         })
@@ -215,7 +268,8 @@ impl Parser<'_> {
         if self.quantifier_follows() {
             return Err(bad_quantifier());
         }
-        Ok(Node::Repeat { inner: Box::new(part), least, most, greedy, fixed })
+        let preference = (!fixed).then_some(if greedy { Preference::Longest } else { Preference::Shortest });
+        Ok(if most == Some(0) { Node::EMPTY } else { Node::Repeat { inner: Box::new(part), count: Count { least, most }, preference } })
     }
 
     /// `m}`, `m,}` or `m,n}`; the last tells the first form.
@@ -245,22 +299,23 @@ impl Parser<'_> {
         if self.quantifier_follows() {
             return Err(bad_quantifier());
         }
-        let place = |multiple: bool, lines: &str, text: &str| Node::Place(if multiple { lines } else { text }.to_owned());
+        let place = |lines, text| Node::Place(if self.options.newline_anchors { lines } else { text });
+        let (start, end) = (place(Look::StartLF, Look::Start), place(Look::EndLF, Look::End));
         Ok(match self.next() {
-            None => Node::Empty,
-            Some('^') => place(self.options.newline_anchors, "(?m:^)", r"\A"),
-            Some('$') => place(self.options.newline_anchors, "(?m:$)", r"\z"),
-            Some('.') => Node::Atom(if self.options.newline_stops { r"[^\n]" } else { "(?s:.)" }.to_owned()),
+            None => Node::EMPTY,
+            Some('^') => start,
+            Some('$') => end,
+            Some('.') => self.options.all_but(ClassUnicode::empty()),
             Some('[') => self.brackets()?,
             Some('(') => return self.group(),
             Some('\\') => self.escaped()?,
-            Some(c) => Node::Atom(character(c)),
+            Some(c) => self.options.character(c),
         })
     }
 
     fn group(&mut self) -> Result<Node, ValueError> {
         if self.depth >= DEPTH_MAX {
-            return Err(invalid("regular expression is too complex"));
+            return Err(too_complex());
         }
         self.depth += 1;
         let look = [("?=", true, false), ("?!", true, true), ("?<=", false, false), ("?<!", false, true)];
@@ -271,17 +326,17 @@ impl Parser<'_> {
             self.in_look = outside;
             Node::Look { ahead, negated, inner }
         } else if self.take("?:") {
-            Node::Group { inner: Box::new(self.branches()?), captures: false }
+            Node::Group { inner: Box::new(self.branches()?), number: None }
         } else if self.peek() == Some('?') {
             return Err(bad_quantifier());
         } else if self.in_look {
-            Node::Group { inner: Box::new(self.branches()?), captures: false }
+            Node::Group { inner: Box::new(self.branches()?), number: None }
         } else {
             self.opened += 1;
-            let index = self.opened;
+            let (number, before) = (self.opened, self.rest.len());
             let inner = Box::new(self.branches()?);
-            self.closed.push(index);
-            Node::Group { inner, captures: true }
+            self.closed.insert(number, (inner.anywhere(), before - self.rest.len()));
+            Node::Group { inner, number: Some(number) }
         };
         self.depth -= 1;
         if self.take(")") { Ok(node) } else { Err(unbalanced()) }
@@ -289,9 +344,9 @@ impl Parser<'_> {
 
     fn escaped(&mut self) -> Result<Node, ValueError> {
         Ok(match self.escape()? {
-            Escape::Character(c) => Node::Atom(character(c)),
-            Escape::Class(name, negated) => Node::Atom(format!("[{}{}]", if negated { "^" } else { "" }, class(name).unwrap_or_default())),
-            Escape::Place(text) => Node::Place(text.to_owned()),
+            Escape::Character(c) => self.options.character(c),
+            Escape::Class(class) => Node::Atom(Arc::new(class)),
+            Escape::Place(place) => Node::Place(place),
             Escape::Digits => self.reference_or_octal()?,
         })
     }
@@ -317,18 +372,12 @@ impl Parser<'_> {
             'u' => Escape::Character(self.code(16, 4, 4)?),
             'U' => Escape::Character(self.code(16, 8, 8)?),
             'x' => Escape::Character(self.code(16, 1, 255)?),
-            'd' => Escape::Class("digit", false),
-            'D' => Escape::Class("digit", true),
-            's' => Escape::Class("space", false),
-            'S' => Escape::Class("space", true),
-            'w' => Escape::Class("word", false),
-            'W' => Escape::Class("word", true),
-            'A' => Escape::Place(r"\A"),
-            'Z' => Escape::Place(r"\z"),
-            'm' => Escape::Place(r"\b{start}"),
-            'M' => Escape::Place(r"\b{end}"),
-            'y' => Escape::Place(r"\b"),
-            'Y' => Escape::Place(r"\B"),
+            'd' | 'D' => self.shorthand("digit", c)?,
+            's' | 'S' => self.shorthand("space", c)?,
+            'w' | 'W' => self.shorthand("word", c)?,
+            'A' => Escape::Place(Look::Start),
+            'Z' => Escape::Place(Look::End),
+            'm' | 'M' | 'y' | 'Y' => Escape::Place(self.options.word_place(c)),
             '0'..='9' => {
                 self.rest = before;
                 Escape::Digits
@@ -336,6 +385,15 @@ impl Parser<'_> {
             other if other.is_alphanumeric() => return Err(bad_escape()),
             other => Escape::Character(other),
         })
+    }
+
+    /// A class by its letter; a capital means all other characters.
+    fn shorthand(&self, name: &str, letter: char) -> Result<Escape, ValueError> {
+        let mut class = class(name, self.options.letters).ok_or_else(bad_escape)?;
+        if letter.is_ascii_uppercase() {
+            class.negate();
+        }
+        Ok(Escape::Class(class))
     }
 
     fn code(&mut self, radix: u32, least: usize, most: usize) -> Result<char, ValueError> {
@@ -350,8 +408,18 @@ impl Parser<'_> {
 
     fn reference_or_octal(&mut self) -> Result<Node, ValueError> {
         match self.reference() {
-            None => Ok(Node::Atom(character(self.octal()?))),
-            Some(number) if !self.in_look && self.closed.contains(&number) => Ok(Node::BackReference(number)),
+            None => Ok(self.options.character(self.octal()?)),
+            Some(number)
+                if !self.in_look
+                    && let Some((like, length)) = self.closed.get(&number) =>
+            {
+                self.referred += length;
+                if self.referred > REFERRED_MAX {
+                    Err(too_complex())
+                } else {
+                    Ok(Node::BackReference { number, like: Box::new(like.clone()) })
+                }
+            }
             Some(_) => Err(invalid("invalid backreference number")),
         }
     }

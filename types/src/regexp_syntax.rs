@@ -1,37 +1,56 @@
-//! The parse tree of PostgreSQL's regular expressions, and how it is written for the engines.
-//!
-//! Every character is written so that it means itself whatever the engine's flags are; only the flag for small and large letters is used.
+//! The parse tree of PostgreSQL's regular expressions, and their classes of characters.
 
-use std::fmt::Write as _;
+use std::sync::Arc;
+
+use regex_syntax::hir::{Capture, Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind, Look, Repetition};
+
+use crate::letters::Letters;
 
 /// A part of a regular expression.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) enum Node {
-    Empty,
-    /// One character, as the engines write it.
-    Atom(String),
-    /// A place in the text, as the engines write it.
-    Place(String),
+    /// One of these characters.
+    Atom(Arc<ClassUnicode>),
+    Place(Look),
+    /// Those that capture have numbers, from 1.
     Group {
         inner: Box<Node>,
-        captures: bool,
+        number: Option<usize>,
     },
     Look {
         ahead: bool,
         negated: bool,
         inner: Box<Node>,
     },
-    BackReference(usize),
-    /// `fixed` is `{m}`, which prefers no length; `{m,m}` does.
+    /// `like` matches all texts that the group can have.
+    BackReference {
+        number: usize,
+        like: Box<Node>,
+    },
+    /// `{m}` prefers no length; `{m,m}` does.
     Repeat {
         inner: Box<Node>,
-        least: u32,
-        most: Option<u32>,
-        greedy: bool,
-        fixed: bool,
+        count: Count,
+        preference: Option<Preference>,
     },
     Sequence(Vec<Node>),
     Branches(Vec<Node>),
+}
+
+/// How often something is repeated.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Count {
+    pub(crate) least: u32,
+    pub(crate) most: Option<u32>,
+}
+
+impl Count {
+    pub(crate) const ONCE: Self = Self { least: 1, most: Some(1) };
+    pub(crate) const ANY: Self = Self { least: 0, most: None };
+
+    pub(crate) fn allows(self, times: usize) -> bool {
+        times >= self.least as usize && self.most.is_none_or(|most| times <= most as usize)
+    }
 }
 
 /// Which of the matches that begin at one place is meant.
@@ -42,108 +61,88 @@ pub(crate) enum Preference {
 }
 
 impl Node {
+    pub(crate) const EMPTY: Self = Self::Sequence(Vec::new());
+
     /// PostgreSQL's rule: the first quantified part that prefers anything decides for a branch; branches prefer the longest.
     pub(crate) fn preference(&self) -> Option<Preference> {
         match self {
-            Self::Empty | Self::Atom(_) | Self::Place(_) | Self::Look { .. } | Self::BackReference(_) => None,
-            Self::Group { inner, .. } => inner.preference(),
-            Self::Repeat { inner, fixed: true, .. } => inner.preference(),
-            Self::Repeat { greedy, .. } => Some(if *greedy { Preference::Longest } else { Preference::Shortest }),
-            Self::Sequence(parts) => parts.iter().find_map(Self::preference),
+            Self::Repeat { preference: Some(preference), .. } => Some(*preference),
             Self::Branches(_) => Some(Preference::Longest),
+            _ => self.parts().iter().find_map(Self::preference),
         }
     }
 
-    /// Whether the first match that a backtracking engine finds may have another length than the preferred one.
-    pub(crate) fn length_is_open(&self) -> bool {
-        let (mut quantified, mut groups) = (0, 0);
-        let choice = self.has_choice(&mut quantified, &mut groups);
-        choice || (groups > 0 && quantified > 1) || self.preference() == Some(Preference::Shortest)
-    }
-
-    /// Whether there are branches or quantifiers that are not greedy; counts the quantified parts and those of more than one character.
-    fn has_choice(&self, quantified: &mut u32, groups: &mut u32) -> bool {
+    /// The nodes that share this one's text.
+    fn parts(&self) -> &[Self] {
         match self {
-            Self::Branches(_) => true,
-            Self::Repeat { inner, greedy, fixed, .. } => {
-                *quantified += u32::from(!fixed);
-                *groups += u32::from(!fixed && !matches!(**inner, Self::Atom(_)));
-                (!greedy && !fixed) || inner.has_choice(quantified, groups)
-            }
-            Self::Group { inner, .. } => inner.has_choice(quantified, groups),
-            Self::Sequence(parts) => parts.iter().any(|part| part.has_choice(quantified, groups)),
-            Self::Empty | Self::Atom(_) | Self::Place(_) | Self::Look { .. } | Self::BackReference(_) => false,
+            Self::Atom(_) | Self::Place(_) | Self::Look { .. } | Self::BackReference { .. } => &[],
+            Self::Group { inner, .. } | Self::Repeat { inner, .. } => std::slice::from_ref(inner),
+            Self::Sequence(parts) | Self::Branches(parts) => parts,
         }
     }
 
-    /// Whether only a backtracking engine can match this.
-    pub(crate) fn needs_backtracking(&self) -> bool {
+    /// Whether it is such a node, or has one among its parts.
+    pub(crate) fn has(&self, is_it: &impl Fn(&Self) -> bool) -> bool {
+        is_it(self) || self.parts().iter().any(|part| part.has(is_it))
+    }
+
+    pub(crate) fn is_back_reference(&self) -> bool {
+        matches!(self, Self::BackReference { .. })
+    }
+
+    /// What matches all texts that this does, wherever they stand.
+    pub(crate) fn anywhere(&self) -> Self {
         match self {
-            Self::Look { .. } | Self::BackReference(_) => true,
-            Self::Empty | Self::Atom(_) | Self::Place(_) => false,
-            Self::Group { inner, .. } | Self::Repeat { inner, .. } => inner.needs_backtracking(),
-            Self::Sequence(parts) | Self::Branches(parts) => parts.iter().any(Self::needs_backtracking),
+            Self::Atom(_) => self.clone(),
+            Self::Place(_) | Self::Look { .. } => Self::EMPTY,
+            Self::Group { inner, .. } => inner.anywhere(),
+            // Copies of copies would grow beyond all bounds.
+            Self::BackReference { .. } => {
+                Self::Repeat { inner: Box::new(Self::Atom(Arc::new(characters('\0', char::MAX)))), count: Count::ANY, preference: None }
+            }
+            Self::Repeat { inner, count, .. } => Self::Repeat { inner: Box::new(inner.anywhere()), count: *count, preference: None },
+            Self::Sequence(parts) => Self::Sequence(parts.iter().map(Self::anywhere).collect()),
+            Self::Branches(parts) => Self::Branches(parts.iter().map(Self::anywhere).collect()),
         }
     }
 
-    /// The text for the engines.
-    pub(crate) fn write(&self, out: &mut String) {
+    /// For the `regex` crates: without lookaround, and with what back references are like. Quantifiers are all `greedy`, or none is.
+    pub(crate) fn to_hir(&self, greedy: bool) -> Hir {
+        let all = |parts: &[Self]| parts.iter().map(|part| part.to_hir(greedy)).collect();
         match self {
-            Self::Empty => out.push_str("(?:)"),
-            Self::Atom(text) | Self::Place(text) => out.push_str(text),
-            Self::Group { inner, captures } => inner.enclosed(if *captures { "(" } else { "(?:" }, out),
-            Self::Look { ahead, negated, inner } => {
-                let open = match (ahead, negated) {
-                    (true, false) => "(?=",
-                    (true, true) => "(?!",
-                    (false, false) => "(?<=",
-                    (false, true) => "(?<!",
-                };
-                inner.enclosed(open, out);
+            Self::Atom(class) => Hir::class(Class::Unicode(ClassUnicode::clone(class))),
+            Self::Place(place) => Hir::look(*place),
+            Self::Look { .. } => Hir::empty(),
+            Self::Group { inner, number: Some(number) } => {
+                Hir::capture(Capture { index: *number as u32, name: None, sub: Box::new(inner.to_hir(greedy)) })
             }
-            Self::BackReference(index) => {
-                let _ = write!(out, "(?:\\{index})");
+            Self::Group { inner, number: None } | Self::BackReference { like: inner, .. } => inner.to_hir(greedy),
+            Self::Repeat { inner, count, .. } => {
+                Hir::repetition(Repetition { min: count.least, max: count.most, greedy, sub: Box::new(inner.to_hir(greedy)) })
             }
-            Self::Repeat { inner, least, most, greedy, .. } => {
-                inner.enclosed("(?:", out);
-                let _ = match (least, most) {
-                    (0, None) => write!(out, "*"),
-                    (1, None) => write!(out, "+"),
-                    (0, Some(1)) => write!(out, "?"),
-                    (least, None) => write!(out, "{{{least},}}"),
-                    (least, Some(most)) if least == most => write!(out, "{{{least}}}"),
-                    (least, Some(most)) => write!(out, "{{{least},{most}}}"),
-                };
-                if !greedy {
-                    out.push('?');
-                }
-            }
-            Self::Sequence(parts) => parts.iter().for_each(|part| part.write(out)),
-            Self::Branches(branches) => {
-                for (i, branch) in branches.iter().enumerate() {
-                    if i > 0 {
-                        out.push('|');
-                    }
-                    branch.write(out);
-                }
-            }
+            Self::Sequence(parts) => Hir::concat(all(parts)),
+            Self::Branches(parts) => Hir::alternation(all(parts)),
         }
-    }
-
-    fn enclosed(&self, open: &str, out: &mut String) {
-        out.push_str(open);
-        self.write(out);
-        out.push(')');
     }
 }
 
-/// A character that means itself, alone or between brackets.
-pub(crate) fn character(c: char) -> String {
-    if c.is_ascii_alphanumeric() { c.to_string() } else { format!("\\x{{{:x}}}", u32::from(c)) }
+/// The characters from one to another.
+pub(crate) fn characters(low: char, high: char) -> ClassUnicode {
+    ClassUnicode::new([ClassUnicodeRange::new(low, high)])
 }
 
-/// A named class as it stands between brackets.
-pub(crate) fn class(name: &str) -> Option<&'static str> {
+/// The characters of a named class.
+pub(crate) fn class(name: &str, letters: Letters) -> Option<ClassUnicode> {
+    let HirKind::Class(Class::Unicode(mut class)) = regex_syntax::parse(&format!("[{}]", class_text(name)?)).ok()?.into_kind() else {
+        return None;
+    };
+    if letters == Letters::Ascii && name != "cntrl" {
+        class.intersect(&characters('\0', '\x7f'));
+    }
+    Some(class)
+}
+
+fn class_text(name: &str) -> Option<&'static str> {
     Some(match name {
         "alpha" => r"[[\p{Alphabetic}\p{Nd}]--[0-9]]",
         "alnum" => r"\p{Alphabetic}\p{Nd}",
@@ -151,11 +150,11 @@ pub(crate) fn class(name: &str) -> Option<&'static str> {
         "digit" => "0-9",
         "xdigit" => "0-9A-Fa-f",
         "space" => r"\x{9}-\x{d}\x{20}\x{1680}\x{2000}-\x{2006}\x{2008}-\x{200a}\x{2028}\x{2029}\x{205f}\x{3000}",
-        "blank" => r"\x{9}\x{20}\x{1680}\x{2000}-\x{2006}\x{2008}-\x{200a}\x{205f}\x{3000}",
+        "blank" => r"\x{9}\x{20}",
         "upper" => r"\p{Uppercase}",
         "lower" => r"\p{Lowercase}",
         "punct" => r"[[\p{P}\p{S}]--\p{Alphabetic}]",
-        "cntrl" => r"\p{Cc}\x{2028}\x{2029}",
+        "cntrl" => r"\p{Cc}",
         "graph" => r"[[^\p{Cc}\p{Cn}\p{Cs}\p{Zs}]--[\x{2028}\x{2029}]]",
         "print" => r"[[^\p{Cc}\p{Cn}\p{Cs}]--[\x{2028}\x{2029}]]",
         "ascii" => r"\x{0}-\x{7f}",

@@ -211,41 +211,6 @@ pub fn split_part<'a>(text: &'a str, separator: &str, field: i32) -> Result<&'a 
     Ok(count.checked_sub(index + 1).and_then(|at| fields.nth(at)).unwrap_or(""))
 }
 
-/// Each word's first letter large, the others small; a word is letters and digits.
-pub fn initcap(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    let mut inside = false;
-    for c in text.chars() {
-        out.push(if inside { lower(c) } else { upper(c) });
-        inside = c.is_alphanumeric();
-    }
-    out
-}
-
-/// The large letter of a letter, where it is a single one.
-fn upper(c: char) -> char {
-    let mut mapped = c.to_uppercase();
-    match (mapped.next(), mapped.next()) {
-        (Some(one), None) => one,
-        _ => c,
-    }
-}
-
-/// The small letter of a letter; combining marks that would belong to it are left out.
-fn lower(c: char) -> char {
-    c.to_lowercase().next().unwrap_or(c)
-}
-
-/// Large letters, one for one.
-pub fn to_upper(text: &str) -> String {
-    if text.is_ascii() { text.to_ascii_uppercase() } else { text.chars().map(upper).collect() }
-}
-
-/// Small letters, one for one.
-pub fn to_lower(text: &str) -> String {
-    if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(lower).collect() }
-}
-
 /// The character with a code.
 pub fn chr(code: i32) -> Result<String, ValueError> {
     let limit = |message: String| ValueError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message);

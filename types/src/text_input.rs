@@ -67,6 +67,7 @@ fn parse_scalar(text: &str, ty: SqlType, settings: &FormatSettings) -> Result<Da
         Scalar::Xid | Scalar::Cid => Datum::Oid(transaction_ids::parse_short(text)),
         byte_form!() => byte_forms::parse(text, ty.scalar, settings)?.unwrap_or(Datum::Null),
         Scalar::Enum(ty) => parse_enum(text, ty)?,
+        Scalar::Array(_) => parse(text, ty.element(), settings)?,
         Scalar::Row(of) if !of.definition().is_anonymous() => byte_forms::parse(text, ty.scalar, settings)?.unwrap_or(Datum::Null),
         Scalar::Void => Datum::Null,
         Scalar::Record | Scalar::Row(_) => {

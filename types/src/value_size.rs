@@ -58,10 +58,10 @@ fn content(value: &Datum, ty: SqlType) -> usize {
         Datum::Bytea(bytes) => match ty.scalar {
             Scalar::Inet | Scalar::Cidr => 2 + Inet::from_bytes(bytes).map_or(0, |inet| usize::from(inet.width() / 8)),
             Scalar::Range(kind) => match range::from_bytes(bytes, kind) {
-                Some(found) => 5 + bounds([found].into_iter().flatten(), kind.element().into(), 0),
+                Some(found) => 5 + bounds([found].into_iter().flatten(), kind.element(), 0),
                 None => 5,
             },
-            Scalar::Multirange(kind) => multirange::from_bytes(bytes, kind).map_or(8, |ranges| several(ranges, kind.element().into())),
+            Scalar::Multirange(kind) => multirange::from_bytes(bytes, kind).map_or(8, |ranges| several(ranges, kind.element())),
             // PostgreSQL keeps a word for what is a byte here, and one more; and of a polygon the rectangle around it.
             Scalar::Geometry(Shape::Path) => bytes.len() + 7,
             Scalar::Geometry(Shape::Polygon) => bytes.len() + 32,
@@ -131,16 +131,30 @@ fn document(value: &Json) -> usize {
 }
 
 fn container(value: &Json) -> usize {
-    let (head, strings, parts): (usize, usize, Vec<&Json>) = match value {
-        Json::Array(elements) => (4 + 4 * elements.len(), 0, elements.iter().collect()),
+    let (head, parts) = head_and_parts(value);
+    parts.into_iter().fold(head, |end, value| end + part(value, end))
+}
+
+/// The bytes before the values in an array or object, and these.
+fn head_and_parts(value: &Json) -> (usize, Vec<&Json>) {
+    match value {
+        Json::Array(elements) => (4 + 4 * elements.len(), elements.iter().collect()),
         Json::Object(members) => {
-            let keys = members.iter().map(|(key, _)| key.len()).sum();
-            (4 + 8 * members.len(), keys, members.iter().map(|(_, member)| member).collect())
+            (members.iter().fold(4, |end, (key, _)| end + 8 + key.len()), members.iter().map(|(_, member)| member).collect())
         }
-        _ => return 0,
-    };
-    let data = parts.into_iter().fold(strings, |end, value| end + part(value, end));
-    head + data
+        _ => (0, Vec::new()),
+    }
+}
+
+/// Tells each object in a document that begins at byte `start` where it begins; answers where the document ends.
+pub(crate) fn place_objects(value: &Json, start: usize, tell: &mut impl FnMut(&Json, usize)) -> usize {
+    match value {
+        Json::Object(_) => tell(value, aligned(start, 4)),
+        Json::Array(_) => {}
+        scalar => return start + part(scalar, start),
+    }
+    let (head, parts) = head_and_parts(value);
+    parts.into_iter().fold(aligned(start, 4) + head, |end, value| place_objects(value, end, tell))
 }
 
 /// What a value adds to the data behind `from` bytes.

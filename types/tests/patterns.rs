@@ -79,7 +79,7 @@ fn an_escape_character_at_the_end_is_an_error_where_it_is_reached() {
     assert!(like("ab", "a\\").is_err());
     assert_eq!(like("a", "a\\"), Ok(false));
     assert_eq!(like("x", "a\\"), Ok(false));
-    assert_eq!(ilike("ŽLUŤ", "žl%"), Ok(true));
+    assert_eq!(ilike("ŽLUŤ", "žl%", types::letters::Letters::All), Ok(true));
 }
 
 #[test]

@@ -119,7 +119,7 @@ pub(super) async fn set_type(
     let (ty, domain) = (named.ty, named.domain_oid());
     let collation = match collation {
         Some(name) => collations::of_column(name, ty, &around.settings)?,
-        None => None,
+        None => ty.domain_collation(),
     };
     refuse_views(&around, &table, column.attnum)?;
     let value = new_value(&around, &table, column, ty, using)?;

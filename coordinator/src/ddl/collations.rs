@@ -18,6 +18,7 @@ use crate::session::Session;
 struct Rule {
     locale: Option<String>,
     is_deterministic: bool,
+    is_ascii: bool,
 }
 
 pub(super) async fn create(session: &mut Session, create: &CreateCollation) -> Result<StatementResult, Report> {
@@ -33,15 +34,15 @@ pub(super) async fn create(session: &mut Session, create: &CreateCollation) -> R
             }
             return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
         }
-        let Rule { locale, is_deterministic } = match &create.definition {
+        let Rule { locale, is_deterministic, is_ascii } = match &create.definition {
             CreateCollationDefinition::From(other) => {
                 let other = named_collation(other, &around.settings).map_err(|e| e.report())?.definition();
-                Rule { locale: other.locale.clone(), is_deterministic: other.is_deterministic }
+                Rule { locale: other.locale.clone(), is_deterministic: other.is_deterministic, is_ascii: other.is_ascii }
             }
             CreateCollationDefinition::Options(options) => rule(options)?,
         };
         let oid = Ids::take(session, 1).await?.oid()?;
-        let definition = CollationDefinition { oid, schema: schema.oid, name, locale, is_deterministic };
+        let definition = CollationDefinition { oid, schema: schema.oid, name, locale, is_deterministic, is_ascii };
         if propose(session, around.state.version(), &[Change::CreateCollation(definition)]).await?.is_some() {
             return Ok(done());
         }
@@ -70,7 +71,7 @@ fn rule(options: &[SqlOption]) -> Result<Rule, Report> {
     match (provider.as_str(), locale) {
         ("icu", Some(locale)) => {
             Rules::of(&locale).map_err(|e| e.report())?;
-            Ok(Rule { locale: Some(locale), is_deterministic })
+            Ok(Rule { locale: Some(locale), is_deterministic, is_ascii: false })
         }
         ("icu", None) => Err(invalid("parameter \"locale\" must be specified".to_owned())),
         ("libc", None) => Err(invalid("parameter \"lc_collate\" must be specified".to_owned())),
@@ -78,7 +79,7 @@ fn rule(options: &[SqlOption]) -> Result<Rule, Report> {
             Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "nondeterministic collations not supported with this provider"))
         }
         ("libc", Some(locale)) if matches!(locale.as_str(), "C" | "POSIX" | "C.utf8" | "C.UTF-8") => {
-            Ok(Rule { locale: None, is_deterministic })
+            Ok(Rule { locale: None, is_deterministic, is_ascii: !locale.contains('.') })
         }
         ("libc", Some(locale)) => {
             let message = format!("could not create locale \"{locale}\": No such file or directory");

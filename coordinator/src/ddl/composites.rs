@@ -14,7 +14,7 @@ use sql::bind::type_name::named_type;
 use sql::type_syntax::AttributeChange;
 use sqlparser::ast::{AlterTableOperation, ColumnDef, DataType, Ident, ObjectName, UserDefinedTypeCompositeAttributeDef};
 
-use super::user_types::{display_name, holds, plain};
+use super::user_types::{display_name, plain};
 use super::{ATTEMPTS_MAX, Ids, Surroundings, alter_table, folded, propose, too_many_attempts};
 use crate::result::StatementResult;
 use crate::session::Session;
@@ -34,6 +34,9 @@ pub(super) async fn create(
         let mut attributes: Vec<Attribute> = Vec::with_capacity(columns.len());
         for column in columns {
             add(&around, &mut attributes, &column.name, &column.data_type, None)?;
+            if let (Some(name), Some(added)) = (&column.collation, attributes.last_mut()) {
+                added.collation = super::collations::of_column(name, added.ty, &around.settings)?;
+            }
         }
         let mut ids = Ids::take(session, 2).await?;
         let (oid, array_oid) = (ids.oid()?, ids.oid()?);
@@ -142,7 +145,8 @@ fn apply(
                 return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
             let attribute = &mut definition.attributes[at];
-            (attribute.ty, attribute.domain) = attribute_type(around, name, data_type, Some(ty))?;
+            (attribute.ty, attribute.domain) = attribute_type(around, name, data_type)?;
+            attribute.collation = attribute.ty.domain_collation();
         }
         AttributeChange::Rename { name, to } => {
             let at = place(definition, name)
@@ -173,7 +177,7 @@ fn add(
     data_type: &DataType,
     to: Option<&UserType>,
 ) -> Result<(), Report> {
-    let (ty, domain) = attribute_type(around, name, data_type, to)?;
+    let (ty, domain) = attribute_type(around, name, data_type)?;
     let name = folded(name);
     if attributes.iter().any(|other| !other.dropped && other.name == name) {
         return Err(match to {
@@ -184,27 +188,17 @@ fn add(
     if attributes.len() >= ATTRIBUTES_MAX {
         return Err(Report::new(SqlState::TOO_MANY_COLUMNS, format!("tables can have at most {ATTRIBUTES_MAX} columns")));
     }
-    attributes.push(Attribute { name, ty, domain, dropped: false });
+    attributes.push(Attribute { name, ty, domain, dropped: false, collation: ty.domain_collation() });
     Ok(())
 }
 
 /// The type of a column, and the domain that it is of.
-fn attribute_type(
-    around: &Surroundings,
-    name: &Ident,
-    data_type: &DataType,
-    of: Option<&UserType>,
-) -> Result<(SqlType, Option<Oid>), Report> {
+fn attribute_type(around: &Surroundings, name: &Ident, data_type: &DataType) -> Result<(SqlType, Option<Oid>), Report> {
     let named = named_type(data_type, &around.settings).map_err(|error| error.report())?;
     if matches!(named.ty.scalar, Scalar::Record | Scalar::Void | Scalar::Unknown) {
         let message = format!("column \"{}\" has pseudo-type {}", folded(name), named.ty.plain_name());
         return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message));
     }
-    if let Some(of) = of
-        && holds(around.state.user_types(), named.ty, of)
-    {
-        let message = format!("composite type {} cannot be made a member of itself", of.name);
-        return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message));
-    }
+
     Ok((named.ty, named.domain_oid()))
 }

@@ -110,7 +110,7 @@ impl TableDraft {
             hidden: false,
             domain: named.domain_oid(),
             generated: None,
-            collation: None,
+            collation: ty.domain_collation(),
             inheritance: Inheritance::default(),
         };
         if serial.is_some() {

@@ -33,7 +33,16 @@ pub(super) async fn create(session: &mut Session, name: &ObjectName, column: &Co
         let (oid, array_oid) = (ids.oid()?, ids.oid()?);
         let named = base_type(&column.data_type, &around)?;
         let over = named.domain_oid();
+        let collation = match column
+            .options
+            .iter()
+            .find_map(|option| if let ColumnOption::Collation(name) = &option.option { Some(name) } else { None })
+        {
+            Some(name) => super::collations::of_column(name, named.ty, &around.settings)?,
+            None => named.ty.domain_collation(),
+        };
         let alias = TypeAlias::intern(AliasDefinition {
+            collation,
             oid,
             array_oid,
             name: name.clone(),
@@ -49,7 +58,7 @@ pub(super) async fn create(session: &mut Session, name: &ObjectName, column: &Co
         for option in &column.options {
             let called = option.name.as_ref().map(folded);
             match &option.option {
-                ColumnOption::Null => {}
+                ColumnOption::Null | ColumnOption::Collation(_) => {}
                 ColumnOption::NotNull => domain.not_null = true,
                 ColumnOption::Default(_) if domain.default.is_some() => {
                     return Err(Report::new(SqlState::SYNTAX_ERROR, "multiple default expressions"));
@@ -59,9 +68,7 @@ pub(super) async fn create(session: &mut Session, name: &ObjectName, column: &Co
                     let called = called.or_else(|| check.name.as_ref().map(folded));
                     add_check(&mut domain, &name, called, &check.expr, ids.oid()?, &around.settings)?;
                 }
-                ColumnOption::Collation(collation) => {
-                    super::collations::of_column(collation, domain.base, &around.settings)?;
-                }
+
                 ColumnOption::Unique(_) => return Err(not_possible("unique")),
                 ColumnOption::PrimaryKey(_) => return Err(not_possible("primary key")),
                 ColumnOption::ForeignKey(_) => return Err(not_possible("foreign key")),

@@ -11,7 +11,6 @@ use catalog::state::CatalogState;
 use common::error::{Report, Severity};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use common::types::Scalar;
 use sql::object_syntax::ObjectKind;
 use sql::role_syntax::{OwnedObject, RoleName};
 use sqlparser::ast::{DropBehavior, DropDomain, Ident, ObjectName, ObjectType, Statement};
@@ -423,10 +422,10 @@ pub(super) async fn drop_objects(session: &mut Session, roles: &[RoleName], casc
     let objects = owned_objects(&state);
     let owned: Vec<(Oid, &str)> =
         objects.into_iter().filter(|(oid, _)| state.rights(*oid).is_some_and(|rights| owners.contains(&rights.owner))).collect();
-    // A multirange type goes with the range type before it.
-    let base = |oid: u32| state.user_type(Oid(oid)).and_then(|ty| ty.domain().map(|domain| domain.base.scalar));
-    let goes_with_range =
-        |oid: Oid| matches!((base(oid.0), base(oid.0 - 2)), (Some(Scalar::Multirange(of)), Some(Scalar::Range(range))) if of == range);
+    let goes_with_range = |oid: Oid| {
+        state.user_type(oid).is_some_and(|ty| matches!(ty.kind, common::user_types::UserTypeKind::Multirange(_)))
+            || state.routine(oid).is_some_and(|routine| super::range_types::constructed(routine).is_some())
+    };
     for kind in ["view", "materialized view", "table", "sequence", "operator", "function", "type", "collation", "schema"] {
         // What went with another one is there no more; what goes with its table has no life of its own.
         let now = session.state();

@@ -1,16 +1,17 @@
-//! CREATE TYPE … AS RANGE: a name for the ranges over a type, and the functions that make them.
+//! CREATE TYPE … AS RANGE: the types of ranges and multiranges over a type, and the functions that make their values.
 
 use std::sync::Arc;
 
 use catalog::changes::Change;
 use catalog::objects::Schema;
 use catalog::routines::{ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility};
+use common::collations::Collation;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
+use common::ranges::{RangeDefinition, RangeKind, RangeName, RangeType};
 use common::sqlstate::SqlState;
-use common::type_aliases::{AliasDefinition, TypeAlias};
-use common::types::{RangeKind, Scalar, SqlType};
-use common::user_types::{Domain, UserType, UserTypeKind};
+use common::types::{Scalar, SqlType};
+use common::user_types::{UserType, UserTypeKind};
 use sql::bind::type_name::sql_type;
 use sqlparser::ast::{ObjectName, UserDefinedTypeRangeOption};
 
@@ -19,7 +20,8 @@ use super::{ATTEMPTS_MAX, Ids, Surroundings, propose, split_name, too_many_attem
 use crate::result::StatementResult;
 use crate::session::Session;
 
-const CONSTRUCTOR: &str = "RANGE CONSTRUCTOR ";
+/// The language of constructors, which no user's function has.
+const INTERNAL: &str = "internal";
 
 /// Makes the type, that of its multiranges, and their constructors.
 pub(super) async fn create(
@@ -30,7 +32,7 @@ pub(super) async fn create(
     for _ in 0..ATTEMPTS_MAX {
         let around = Surroundings::of(session);
         let (schema, name) = around.new_type_name(name)?;
-        let kind = kind(&around, options)?;
+        let (element, collation) = subtype(&around, options)?;
         let given = options.iter().find_map(|option| match option {
             UserDefinedTypeRangeOption::MultirangeTypeName(name) => Some(split_name(name)),
             _ => None,
@@ -47,38 +49,26 @@ pub(super) async fn create(
                 .with_detail(format!("Failed while creating a multirange type for type \"{name}\"."))
                 .with_hint("You can manually specify a multirange type name using the \"multirange_type_name\" attribute."),
         })?;
-        let mut ids = Ids::take(session, 8).await?;
-        let (range, ranges) = (Scalar::Range(kind).into(), Scalar::Multirange(kind).into());
-        let element = SqlType::from(kind.element());
-        let mut changes = Vec::new();
-        let (mut oids, mut aliased) = (Vec::with_capacity(2), Vec::with_capacity(2));
-        for (name, base) in [(&name, range), (&multirange, ranges)] {
-            let (oid, array_oid) = (ids.oid()?, ids.oid()?);
-            let display_name = display_name(&schema, name);
-            let alias = AliasDefinition { oid, array_oid, name: name.clone(), display_name, of_arrays: false, told: oid };
-            let alias = Some(TypeAlias::intern(alias));
-            let domain = Domain { base, over: None, default: None, not_null: false, checks: Vec::new(), alias };
-            aliased.push(SqlType { alias, ..base });
-            oids.push(oid);
-            changes.push(Change::CreateType(UserType {
-                oid,
-                array_oid,
-                schema: schema.oid,
-                name: name.clone(),
-                kind: UserTypeKind::Domain(domain),
-            }));
-        }
-        let (range, ranges) = (aliased[0], aliased[1]);
-        let calls: [(&str, &[SqlType], SqlType, &str); 4] = [
-            (&name, &[element, element], range, "$1, $2"),
-            (&name, &[element, element, Scalar::Text.into()], range, "$1, $2, $3"),
-            (&multirange, &[], ranges, ""),
-            (&multirange, &[SqlType::array_of(range)], ranges, "VARIADIC $1"),
+        let mut ids = Ids::take(session, 9).await?;
+        let mut named = |name: String| {
+            Ok::<_, Report>(RangeName { oid: ids.oid()?, array_oid: ids.oid()?, display_name: display_name(&schema, &name), name })
+        };
+        let ty = RangeType::intern(RangeDefinition { range: named(name)?, multirange: named(multirange)?, element, collation });
+        let made =
+            |of: &RangeName, kind| UserType { oid: of.oid, array_oid: of.array_oid, schema: schema.oid, name: of.name.clone(), kind };
+        let types =
+            [made(&ty.definition().range, UserTypeKind::Range(ty)), made(&ty.definition().multirange, UserTypeKind::Multirange(ty))];
+        let [range, ranges] = types.each_ref().map(UserType::value_type);
+        let calls: [(&[SqlType], SqlType, &str); 5] = [
+            (&[element, element], range, "range_constructor2"),
+            (&[element, element, Scalar::Text.into()], range, "range_constructor3"),
+            (&[], ranges, "multirange_constructor0"),
+            (&[range], ranges, "multirange_constructor1"),
+            (&[SqlType::array_of(range)], ranges, "multirange_constructor2"),
         ];
-        for (name, types, result, arguments) in calls {
-            let body = format!("SELECT pg_catalog.{}({arguments})", result.scalar.internal_name());
-            let made = constructor((ids.oid()?, oids[0]), &schema, name, types, result, body);
-            changes.push(Change::PutRoutine(Box::new(made)));
+        let mut changes = Vec::from(types.map(Change::CreateType));
+        for (types, result, body) in calls {
+            changes.push(Change::PutRoutine(Box::new(constructor(ids.oid()?, &schema, types, result, body))));
         }
         if propose(session, around.state.version(), &changes).await?.is_some() {
             return Ok(StatementResult::Command("CREATE TYPE".into()));
@@ -87,7 +77,8 @@ pub(super) async fn create(
     Err(too_many_attempts())
 }
 
-fn kind(around: &Surroundings, options: &[UserDefinedTypeRangeOption]) -> Result<RangeKind, Report> {
+/// The type of the bounds, and their collation.
+fn subtype(around: &Surroundings, options: &[UserDefinedTypeRangeOption]) -> Result<(SqlType, Option<Collation>), Report> {
     let (mut subtype, mut collation, mut difference) = (None, None, None);
     for option in options {
         match option {
@@ -110,49 +101,56 @@ fn kind(around: &Surroundings, options: &[UserDefinedTypeRangeOption]) -> Result
         }
     }
     let subtype = subtype.ok_or_else(|| Report::new(SqlState::SYNTAX_ERROR, "type attribute \"subtype\" is required"))?;
+    if matches!(subtype.scalar, Scalar::Record | Scalar::Void | Scalar::Unknown) {
+        return Err(Report::new(SqlState::DATATYPE_MISMATCH, format!("range subtype cannot be {}", subtype.plain_name())));
+    }
     if crate::operator_classes::default_of("btree", subtype).is_none() && !subtype.scalar.is_row() {
         let message = format!("data type {} has no default operator class for access method \"btree\"", subtype.plain_name());
         let hint = "You must specify an operator class for the range type or define a default operator class for the subtype.";
         return Err(Report::new(SqlState::UNDEFINED_OBJECT, message).with_hint(hint));
     }
-    if let Some(name) = collation {
-        if !functions::collation::is_collatable(subtype) {
+    let collation = match collation {
+        Some(_) if !functions::collation::is_collatable(subtype) => {
             return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, "range collation specified but subtype does not support collation"));
         }
-        super::collations::of_column(name, subtype, &around.settings)?;
+        Some(name) => super::collations::of_column(name, subtype, &around.settings)?,
+        None => subtype.domain_collation(),
+    };
+    if collation.is_some_and(|collation| !collation.definition().compares_bytes()) {
+        return Err(Report::unsupported("a range type in a nondeterministic collation"));
     }
+    let subtype = if subtype.alias.is_some() { subtype } else { subtype.without_typmod() };
+    // It would serve GiST indexes: it is looked for, and not kept.
     if let Some(name) = difference {
         let null = format!("NULL::{}", subtype.plain_name());
         let call = sql::bind_expression(&format!("{name}({null}, {null})"), &[], Scalar::Float8.into(), &around.settings);
         call.map_err(|error| Report { position: None, hint: None, ..error.report() })?;
     }
-    // Ranges over whole numbers and dates have another form when a user makes them: no value has a next one.
-    let is_it = |kind: &RangeKind| !kind.is_discrete() && SqlType::from(kind.element()) == subtype.without_typmod();
-    let found = RangeKind::ALL.into_iter().find(is_it);
-    found.ok_or_else(|| Report::unsupported(format!("a range type over {}", subtype.plain_name())))
+    Ok((subtype, collation))
 }
 
-fn constructor((oid, range): (Oid, Oid), schema: &Schema, name: &str, types: &[SqlType], result: SqlType, body: String) -> Routine {
+fn constructor(oid: Oid, schema: &Schema, types: &[SqlType], result: SqlType, body: &str) -> Routine {
+    let is_multirange = matches!(result.scalar, Scalar::Multirange(_));
     let argument = |ty: &SqlType| RoutineArgument {
         name: None,
-        mode: if ty.is_array { ArgumentMode::Variadic } else { ArgumentMode::In },
+        mode: if ty.is_array && is_multirange { ArgumentMode::Variadic } else { ArgumentMode::In },
         ty: RoutineType::Value(*ty),
         default: None,
-        domain: None,
+        domain: ty.alias_oid(),
     };
     Routine {
         oid,
         schema: schema.oid,
-        name: name.to_owned(),
+        name: result.scalar.internal_name().to_owned(),
         kind: RoutineKind::Function,
         arguments: types.iter().map(argument).collect(),
         result: RoutineType::Value(result),
         returns_set: false,
-        language: "sql".into(),
-        body,
+        language: INTERNAL.into(),
+        body: body.to_owned(),
         volatility: Volatility::Immutable,
-        is_strict: false,
-        options: vec![constructor_mark(range)],
+        is_strict: is_multirange,
+        options: Vec::new(),
         result_domain: None,
         aggregate: None,
     }
@@ -160,39 +158,27 @@ fn constructor((oid, range): (Oid, Oid), schema: &Schema, name: &str, types: &[S
 
 /// The type of multiranges over a type of ranges that a user made.
 pub(super) fn multirange_of(around: &Surroundings, ty: &UserType) -> Option<Arc<UserType>> {
-    let kind = made_kind(ty, |scalar| if let Scalar::Range(kind) = scalar { Some(kind) } else { None })?;
-    // It was made right behind the other.
-    let multirange = around.state.user_type(Oid(ty.oid.0 + 2))?;
-    let is_it = made_kind(multirange, |scalar| if let Scalar::Multirange(kind) = scalar { Some(kind) } else { None }) == Some(kind);
-    is_it.then(|| Arc::clone(multirange))
+    let UserTypeKind::Range(of) = ty.kind else { return None };
+    around.state.user_type(of.definition().multirange.oid).cloned()
 }
 
 /// The type of ranges that a type of multiranges is over.
 pub(super) fn range_of(around: &Surroundings, ty: &UserType) -> Option<Arc<UserType>> {
-    let range = around.state.user_type(Oid(ty.oid.0.checked_sub(2)?))?;
-    multirange_of(around, range).filter(|multirange| multirange.oid == ty.oid).map(|_| Arc::clone(range))
-}
-
-/// The ranges that a type has, if it is no domain over them.
-fn made_kind(ty: &UserType, kind: impl Fn(Scalar) -> Option<RangeKind>) -> Option<RangeKind> {
-    let domain = ty.domain().filter(|domain| domain.over.is_none() && !domain.base.is_array)?;
-    kind(domain.base.scalar).filter(|kind| kind.is_made())
+    let UserTypeKind::Multirange(of) = ty.kind else { return None };
+    around.state.user_type(of.definition().range.oid).cloned()
 }
 
 /// What goes with a type: with one of ranges that of its multiranges, and the constructors of both.
 pub(super) fn dropped_with(around: &Surroundings, ty: &UserType) -> Vec<Change> {
     let Some(multirange) = multirange_of(around, ty) else { return Vec::new() };
-    let mark = constructor_mark(ty.oid);
-    let constructors = around.state.routines().filter(|routine| routine.options.contains(&mark));
-    constructors.map(|routine| Change::DropRoutine(routine.oid)).chain([Change::DropType(multirange.oid)]).collect()
-}
 
-/// What the constructors of a type of ranges, and of its multiranges, are known by.
-fn constructor_mark(range: Oid) -> String {
-    format!("{CONSTRUCTOR}{}", range.0)
+    let constructors = around.state.routines().filter(|routine| constructed(routine) == Some(ty.oid));
+    constructors.map(|routine| Change::DropRoutine(routine.oid)).chain([Change::DropType(multirange.oid)]).collect()
 }
 
 /// The type of ranges that a function came with.
 pub(crate) fn constructed(routine: &Routine) -> Option<Oid> {
-    routine.options.iter().find_map(|option| option.strip_prefix(CONSTRUCTOR)?.parse().ok()).map(Oid)
+    let RoutineType::Value(result) = routine.result else { return None };
+    let RangeKind::Made(of) = result.scalar.range_kind()? else { return None };
+    (routine.language == INTERNAL).then_some(of.definition().range.oid)
 }

@@ -22,7 +22,7 @@ use super::{Surroundings, view};
 /// Something that cannot be without a type.
 #[derive(Clone)]
 enum Object {
-    /// A domain.
+    /// A domain, or a type of ranges.
     Type(Arc<UserType>),
     Attribute(Arc<UserType>, usize),
     Column(Arc<Table>, i16),
@@ -174,7 +174,7 @@ impl Surroundings {
                         let column = table.column(attnum).map(|column| column.name.clone());
                         return Err(refused((table.name.clone(), column.unwrap_or_default())));
                     }
-                    Object::Type(over) if named == ty.oid => out.extend(self.columns_of_domain(&over)?),
+                    Object::Type(over) if named == ty.oid && over.domain().is_some() => out.extend(self.columns_of_domain(&over)?),
                     Object::Type(of) | Object::Attribute(of, _) => self.first_column_of(&of).map_or(Ok(()), |found| Err(refused(found)))?,
                     Object::Table(_) | Object::Routine(_) | Object::View(..) => {}
                 }
@@ -194,7 +194,8 @@ impl Surroundings {
                     let parts = of.definition().visible().filter(|(_, attribute)| is_it(attribute.ty));
                     out.extend(parts.map(|(at, _)| Object::Attribute(Arc::clone(other), at)));
                 }
-                UserTypeKind::Domain(_) | UserTypeKind::Enum(_) => {}
+                UserTypeKind::Range(of) if is_it(of.definition().element) => out.push(Object::Type(Arc::clone(other))),
+                UserTypeKind::Domain(_) | UserTypeKind::Enum(_) | UserTypeKind::Range(_) | UserTypeKind::Multirange(_) => {}
             }
         }
         for table in self.state.tables().filter(|table| !gone.contains(&table.oid)) {

@@ -63,7 +63,8 @@ fn of_view(view: &View) -> BTreeSet<Oid> {
 
 fn of_type(ty: &UserType) -> BTreeSet<Oid> {
     match &ty.kind {
-        UserTypeKind::Enum(_) => BTreeSet::new(),
+        UserTypeKind::Enum(_) | UserTypeKind::Multirange(_) => BTreeSet::new(),
+        UserTypeKind::Range(of) => BTreeSet::from([of.definition().element.oid()]),
         UserTypeKind::Domain(domain) => BTreeSet::from([domain.over.unwrap_or_else(|| domain.base.oid())]),
         UserTypeKind::Composite(row) => row.definition().attributes.iter().map(|attribute| attribute.ty.oid()).collect(),
     }

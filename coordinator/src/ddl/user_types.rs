@@ -10,8 +10,8 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::type_aliases::{AliasDefinition, TypeAlias};
-use common::types::{SCALARS, Scalar, SqlType};
-use common::user_types::{UserType, UserTypeKind, UserTypes};
+use common::types::SCALARS;
+use common::user_types::{UserType, UserTypeKind};
 use sqlparser::ast::{
     AlterTypeAddValue, AlterTypeAddValuePosition, AlterTypeOperation, Ident, ObjectName, Statement, UserDefinedTypeRepresentation,
 };
@@ -92,22 +92,6 @@ impl Surroundings {
         let message = format!("cannot alter table \"{}\" because column \"{user}.{column}\" uses its row type", table.name);
         Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message))
     }
-}
-
-/// Whether a type is that one, or an array of it.
-fn is_of(ty: SqlType, of: &UserType) -> bool {
-    ty.oid() == of.oid || ty.oid() == of.array_oid
-}
-
-/// Whether values of a type are of that one, or have values of it in them.
-pub(super) fn holds(types: &UserTypes, ty: SqlType, part: &UserType) -> bool {
-    let named = || types.by_either_oid(ty.alias_oid()?);
-    is_of(ty, part)
-        || match (named().and_then(|(named, _)| named.domain()), ty.scalar) {
-            (Some(domain), _) => holds(types, domain.base, part),
-            (None, Scalar::Row(of)) => of.definition().visible().any(|(_, attribute)| holds(types, attribute.ty, part)),
-            _ => false,
-        }
 }
 
 pub(super) fn missing_type(name: &ObjectName) -> Report {
@@ -245,6 +229,12 @@ pub(super) fn rename_definition(schema: &Schema, ty: &mut UserType) {
         UserTypeKind::Composite(old) => {
             ty.kind = UserTypeKind::Composite(RowType::intern(RowDefinition { name, display_name, ..old.definition().clone() }));
         }
+        UserTypeKind::Range(ref mut of) | UserTypeKind::Multirange(ref mut of) => {
+            let mut definition = of.definition().clone();
+            let renamed = if definition.range.oid == ty.oid { &mut definition.range } else { &mut definition.multirange };
+            (renamed.name, renamed.display_name) = (name, display_name);
+            *of = common::ranges::RangeType::intern(definition);
+        }
         UserTypeKind::Domain(ref mut domain) => {
             domain.alias = domain.alias.map(|old| TypeAlias::intern(AliasDefinition { name, display_name, ..old.definition().clone() }));
         }
@@ -277,9 +267,7 @@ pub(super) async fn set_schema(session: &mut Session, name: &ObjectName, schema:
 fn enum_of(ty: &UserType, name: &ObjectName) -> Result<EnumDefinition, Report> {
     match ty.kind {
         UserTypeKind::Enum(ty) => Ok(ty.definition().clone()),
-        UserTypeKind::Domain(_) | UserTypeKind::Composite(_) => {
-            Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("{} is not an enum", plain(name))))
-        }
+        _ => Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("{} is not an enum", plain(name)))),
     }
 }
 

@@ -79,6 +79,7 @@ fn operator_signature(operator: &Operator, schema: String) -> Callable {
         column: None,
         is_strict: false,
         sql: None,
+        is_constructor: false,
     }
 }
 
@@ -116,6 +117,7 @@ fn signature(routine: &Routine, schema: String) -> Callable {
         column,
         is_strict: routine.is_strict,
         sql: (routine.language == "sql" && !is_apart(routine)).then(|| routine.body.clone()),
+        is_constructor: crate::ddl::range_types::constructed(routine).is_some(),
     }
 }
 

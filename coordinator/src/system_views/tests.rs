@@ -171,7 +171,7 @@ fn the_lists_name_each_object_once() {
     let oids: std::collections::HashSet<_> = relations.iter().map(|r| r.oid).collect();
     assert_eq!((names.len(), oids.len()), (relations.len(), relations.len()));
     // Ranges of users' types have names of their own.
-    for row in common::types::SCALARS.iter().filter(|row| !row.3.contains("range_of_")) {
+    for row in common::types::SCALARS {
         let facts = pg_type::by_oid(Oid(row.1)).unwrap();
         assert_eq!((facts.name, facts.array.0, facts.len), (row.3, row.2, row.5), "pg_type and SCALARS differ");
     }

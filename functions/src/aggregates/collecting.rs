@@ -11,9 +11,9 @@ use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::Accumulator;
 
 use super::udf::{Plan, packed, row_of, unpacked};
-use crate::conditional::compare;
 use crate::error::raise;
 use crate::keys::write_key;
+use types::order::compare;
 
 /// What one kept value takes besides its content, about.
 const VALUE_BYTES: usize = 48;
@@ -37,7 +37,7 @@ fn counts(plan: &Plan, row: &[Datum]) -> DataFusionResult<bool> {
 fn sort(plan: &Plan, rows: &mut [Vec<Datum>]) -> DataFusionResult<()> {
     let mut failure = None;
     let mut one = |a: &Datum, b: &Datum, ty: SqlType| {
-        compare(a, b, ty).unwrap_or_else(|error| {
+        compare(a, b, ty, None).unwrap_or_else(|error| {
             failure = Some(error);
             Ordering::Equal
         })

@@ -1,26 +1,24 @@
 //! `range_agg` and `range_intersect_agg`.
 
 use common::datum::Datum;
-use common::sqlstate::SqlState;
-use common::types::{RangeKind, Scalar, SqlType};
+
+use common::ranges::RangeKind;
+use common::types::{Scalar, SqlType};
 use types::error::ValueError;
 use types::multirange::{self, Multirange};
 use types::range;
 
 use super::rows::RowState;
 use super::table::{RowKind, Shape};
-use crate::definition::fail;
 
 pub(crate) fn kinds() -> Vec<(String, RowKind)> {
-    let mut out: Vec<(String, RowKind)> = Vec::new();
-    for kind in RangeKind::ALL {
-        let (range, multirange) = (Scalar::Range(kind).internal_name(), Scalar::Multirange(kind).internal_name());
-        for argument in [range, multirange] {
-            out.push((format!("range_agg({argument}) {multirange}"), RowKind::new(united, state_types)));
-            out.push((format!("range_intersect_agg({argument}) {argument}"), RowKind::new(intersected, state_types)));
-        }
-    }
-    out
+    let both = |argument| {
+        [
+            (format!("range_agg({argument}) anymultirange"), RowKind::new(united, state_types)),
+            (format!("range_intersect_agg({argument}) {argument}"), RowKind::new(intersected, state_types)),
+        ]
+    };
+    ["anyrange", "anymultirange"].into_iter().flat_map(both).collect()
 }
 
 /// The state is a multirange, whatever the result is.
@@ -29,10 +27,7 @@ fn state_types(shape: &Shape<'_>) -> Vec<SqlType> {
 }
 
 fn kind_of(ty: SqlType) -> RangeKind {
-    match ty.scalar {
-        Scalar::Range(kind) | Scalar::Multirange(kind) => kind,
-        _ => RangeKind::Int4,
-    }
+    ty.scalar.range_kind().unwrap_or(RangeKind::Int4)
 }
 
 fn united(shape: &Shape<'_>) -> Box<dyn RowState> {
@@ -44,15 +39,14 @@ fn intersected(shape: &Shape<'_>) -> Box<dyn RowState> {
 }
 
 fn combined(shape: &Shape<'_>, intersects: bool) -> Box<dyn RowState> {
-    let of_ranges = matches!(shape.args.first().map(|ty| ty.scalar), Some(Scalar::Range(_)));
-    Box::new(Combined { result: shape.result, of_ranges, intersects, ranges: None })
+    let argument = shape.args.first().unwrap_or(&shape.result).scalar;
+    Box::new(Combined { result: shape.result, argument, intersects, ranges: None })
 }
 
 #[derive(Debug)]
 struct Combined {
     result: SqlType,
-    /// The arguments are ranges, and not multiranges.
-    of_ranges: bool,
+    argument: Scalar,
     intersects: bool,
     ranges: Option<Multirange>,
 }
@@ -69,23 +63,10 @@ impl Combined {
     }
 }
 
-/// A range or a multirange in its bytes.
-fn read(bytes: &[u8], kind: RangeKind, is_range: bool) -> Result<Multirange, ValueError> {
-    let found = if is_range {
-        range::from_bytes(bytes, kind).map(|range| multirange::of_range(&range))
-    } else {
-        multirange::from_bytes(bytes, kind)
-    };
-    match found {
-        Some(ranges) => Ok(ranges),
-        None => fail(SqlState::DATA_CORRUPTED, "a multirange is malformed"),
-    }
-}
-
 impl RowState for Combined {
     fn update(&mut self, args: &[Datum]) -> Result<(), ValueError> {
         let Some(Datum::Bytea(bytes)) = args.first() else { return Ok(()) };
-        self.take(read(bytes, kind_of(self.result), self.of_ranges)?)
+        self.take(multirange::of_either(bytes, self.argument)?)
     }
 
     fn state(&self) -> Vec<Datum> {
@@ -94,7 +75,7 @@ impl RowState for Combined {
 
     fn merge(&mut self, state: &[Datum]) -> Result<(), ValueError> {
         let Some(Datum::Bytea(bytes)) = state.first() else { return Ok(()) };
-        self.take(read(bytes, kind_of(self.result), false)?)
+        self.take(multirange::of_either(bytes, Scalar::Multirange(kind_of(self.result)))?)
     }
 
     fn evaluate(&self) -> Result<Datum, ValueError> {

@@ -96,7 +96,7 @@ impl Sorted {
         let mut start = 0;
         for end in 1..=self.values.len() {
             if end == self.values.len()
-                || !crate::conditional::compare(&self.values[end], &self.values[start], self.ty).is_ok_and(|order| order.is_eq())
+                || !types::order::compare(&self.values[end], &self.values[start], self.ty, None).is_ok_and(|order| order.is_eq())
             {
                 if end - start > best.0 {
                     best = (end - start, &self.values[start]);

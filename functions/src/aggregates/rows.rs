@@ -8,8 +8,8 @@ use types::array;
 use types::error::ValueError;
 
 use super::table::{RowKind, Shape};
-use crate::conditional::compare;
 use crate::definition::fail;
+use types::order::compare;
 
 /// The running state of one aggregate over one group.
 pub(crate) trait RowState: Send + Sync + std::fmt::Debug {
@@ -114,8 +114,8 @@ fn folded(shape: &Shape<'_>) -> Box<dyn RowState> {
         "bit_or" => |a, b, _| bits(a, b, |x, y| x | y),
         "bit_xor" => |a, b, _| bits(a, b, |x, y| x ^ y),
         // Of equal values the last.
-        "min" => |a, b, ty| compare(b, a, ty).ok()?.is_le().then(|| b.clone()),
-        _ => |a, b, ty| compare(b, a, ty).ok()?.is_ge().then(|| b.clone()),
+        "min" => |a, b, ty| compare(b, a, ty, None).ok()?.is_le().then(|| b.clone()),
+        _ => |a, b, ty| compare(b, a, ty, None).ok()?.is_ge().then(|| b.clone()),
     };
     Box::new(Folded { step, ty: shape.result, value: Datum::Null })
 }

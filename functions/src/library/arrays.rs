@@ -3,15 +3,16 @@
 use std::borrow::Cow;
 
 use common::array::{Array, Dimension};
+use common::collations::Collation;
 use common::datum::Datum;
 use common::sqlstate::SqlState;
-use common::types::{Scalar, SqlType};
+use common::types::SqlType;
 use types::error::ValueError;
 use types::{array, json};
 
-use crate::conditional::compare;
 use crate::definition::{Args, Definition, fail, row, text};
 use crate::set_returning::series;
+use types::order::compare;
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = Vec::new();
@@ -100,21 +101,14 @@ fn subscripts_of(array: &Array) -> impl Iterator<Item = i32> {
 }
 
 /// Whether two elements are equal, NULLs as well.
-fn same(a: &Datum, b: &Datum, ty: SqlType) -> Result<bool, ValueError> {
-    match (a.is_null(), b.is_null()) {
-        (true, true) => Ok(true),
-        (false, false) => {
-            let order = compare(a, b, ty).map_err(|e| ValueError::new(SqlState::INTERNAL_ERROR, e.to_string()))?;
-            Ok(order.is_eq())
-        }
-        _ => Ok(false),
-    }
+fn same(a: &Datum, b: &Datum, ty: SqlType, collation: Option<Collation>) -> Result<bool, ValueError> {
+    Ok(compare(a, b, ty, collation)?.is_eq())
 }
 
 /// The type of an array argument's elements, which must have an equality.
 fn comparable(args: &Args<'_>, index: usize) -> Result<SqlType, ValueError> {
     let element = args.ty(index).element();
-    if matches!(element.scalar, Scalar::Json | Scalar::Jsonpath) {
+    if crate::keys::check_equality(element).is_err() {
         return fail(SqlState::UNDEFINED_FUNCTION, format!("could not identify an equality operator for type {element}"));
     }
     Ok(element)
@@ -125,7 +119,7 @@ fn contains(args: &Args<'_>, whole: usize, part: usize) -> Result<Datum, ValueEr
     let ty = comparable(args, whole)?;
     let whole = args.array(whole)?;
     for wanted in args.array(part)?.iter() {
-        if !includes(whole, wanted, ty)? {
+        if !includes(whole, wanted, ty, args.call.collation)? {
             return Ok(Datum::Bool(false));
         }
     }
@@ -136,19 +130,19 @@ fn overlap(args: &Args<'_>) -> Result<Datum, ValueError> {
     let ty = comparable(args, 0)?;
     let other = args.array(1)?;
     for element in args.array(0)?.iter() {
-        if includes(other, element, ty)? {
+        if includes(other, element, ty, args.call.collation)? {
             return Ok(Datum::Bool(true));
         }
     }
     Ok(Datum::Bool(false))
 }
 
-fn includes(elements: &[Datum], wanted: &Datum, ty: SqlType) -> Result<bool, ValueError> {
+fn includes(elements: &[Datum], wanted: &Datum, ty: SqlType, collation: Option<Collation>) -> Result<bool, ValueError> {
     if wanted.is_null() {
         return Ok(false);
     }
     for element in elements {
-        if same(element, wanted, ty)? {
+        if same(element, wanted, ty, collation)? {
             return Ok(true);
         }
     }
@@ -167,7 +161,7 @@ fn position(args: &Args<'_>) -> Result<Datum, ValueError> {
         _ => args.int4(2)?,
     };
     for (element, at) in array.iter().zip(subscripts_of(array)) {
-        if at >= start && same(element, args.value(1), ty)? {
+        if at >= start && same(element, args.value(1), ty, args.call.collation)? {
             return Ok(Datum::Int4(at));
         }
     }
@@ -182,7 +176,7 @@ fn positions(args: &Args<'_>) -> Result<Datum, ValueError> {
     let array = flat(args, "searching for elements in multidimensional arrays is not supported")?;
     let mut out = Vec::new();
     for (element, at) in array.iter().zip(subscripts_of(array)) {
-        if same(element, args.value(1), ty)? {
+        if same(element, args.value(1), ty, args.call.collation)? {
             out.push(Datum::Int4(at));
         }
     }
@@ -197,7 +191,7 @@ fn remove(args: &Args<'_>) -> Result<Datum, ValueError> {
     let array = flat(args, "removing elements from multidimensional arrays is not supported")?;
     let mut out = Vec::new();
     for element in array.iter() {
-        if !same(element, args.value(1), ty)? {
+        if !same(element, args.value(1), ty, args.call.collation)? {
             out.push(element.clone());
         }
     }
@@ -210,7 +204,8 @@ fn replace(args: &Args<'_>) -> Result<Datum, ValueError> {
         return Ok(Datum::Null);
     }
     let ty = comparable(args, 0)?;
-    let replaced = |element: &Datum| Ok(if same(element, args.value(1), ty)? { args.value(2).clone() } else { element.clone() });
+    let replaced =
+        |element: &Datum| Ok(if same(element, args.value(1), ty, args.call.collation)? { args.value(2).clone() } else { element.clone() });
     args.array(0)?.try_map(replaced).map(Datum::Array)
 }
 
@@ -242,7 +237,7 @@ fn fill(args: &Args<'_>) -> Result<Datum, ValueError> {
 }
 
 fn extreme(args: &Args<'_>, larger: bool) -> Result<Datum, ValueError> {
-    let order = compare(args.value(0), args.value(1), args.ty(0));
+    let order = compare(args.value(0), args.value(1), args.ty(0), args.call.collation);
     let order = order.map_err(|e| ValueError::new(SqlState::INTERNAL_ERROR, e.to_string()))?;
     let first = if larger { order.is_gt() } else { order.is_lt() };
     Ok(args.value(usize::from(!first)).clone())

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use common::datum::Datum;
-use common::types::{RangeKind, Scalar};
+
 use types::error::ValueError;
 use types::hashing;
 
@@ -108,12 +108,9 @@ pub(crate) fn definitions() -> Vec<Definition> {
         out.push(row(&format!("{name}larger({ty},{ty}) {ty}"), |a| Ok(a.value(usize::from(compare(a)?.is_lt())).clone())));
         out.push(row(&format!("{name}smaller({ty},{ty}) {ty}"), |a| Ok(a.value(usize::from(compare(a)?.is_gt())).clone())));
     }
-    for kind in RangeKind::ALL {
-        let (range, multirange) = (Scalar::Range(kind).internal_name(), Scalar::Multirange(kind).internal_name());
-        out.extend(hashes("hash_range", range));
-        out.extend(hashes("hash_multirange", multirange));
-        out.push(row(&format!("range_cmp({range},{range}) int4"), comparison));
-        out.push(row(&format!("multirange_cmp({multirange},{multirange}) int4"), comparison));
+    for name in ["range", "multirange"] {
+        out.extend(hashes(&format!("hash_{name}"), &format!("any{name}")));
+        out.push(row(&format!("{name}_cmp(any{name},any{name}) int4"), comparison));
     }
     out
 }
@@ -147,6 +144,6 @@ fn compare(args: &Args<'_>) -> Result<Ordering, ValueError> {
     Ok(match (a, b) {
         (Datum::Float4(a), Datum::Float8(_)) => Datum::Float8(f64::from(*a)).sql_cmp(b),
         (Datum::Float8(_), Datum::Float4(b)) => a.sql_cmp(&Datum::Float8(f64::from(*b))),
-        _ => crate::conditional::compare(a, b, args.ty(0))?,
+        _ => types::order::compare(a, b, args.ty(0), args.call.collation)?,
     })
 }

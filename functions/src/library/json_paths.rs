@@ -42,13 +42,13 @@ fn of_all_lengths(out: &mut Vec<Definition>, name: &str, result: &str, body: Row
     }
 }
 
-const SILENT: Options<'static> = Options { variables: "{}", silent: true, time_zone: None };
+const SILENT: Options<'static> = Options { variables: None, silent: true, time_zone: None };
 
 fn options<'a>(args: &Args<'a>) -> Result<Options<'a>, ValueError> {
     let variables = if args.len() > 2 { args.text(2)? } else { "{}" };
     let silent = if args.len() > 3 { args.bool(3)? } else { false };
     let knows_zone = args.call.name.ends_with("_tz");
-    Ok(Options { variables, silent, time_zone: knows_zone.then_some(args.settings().format.time_zone) })
+    Ok(Options { variables: Some(variables), silent, time_zone: knows_zone.then_some(args.settings().format.time_zone) })
 }
 
 /// The path of a call. Mostly it is the same for all rows, so the last one is kept.

@@ -168,7 +168,8 @@ fn bucket_of_thresholds(args: &Args<'_>) -> Value {
         return fail(SqlState::NULL_VALUE_NOT_ALLOWED, message);
     }
     let ty = args.ty(0);
-    let above = |threshold: &Datum| crate::conditional::compare(threshold, args.value(0), ty).is_ok_and(std::cmp::Ordering::is_le);
+    let above =
+        |threshold: &Datum| types::order::compare(threshold, args.value(0), ty, args.call.collation).is_ok_and(std::cmp::Ordering::is_le);
     int4(thresholds.partition_point(above) as i128)
 }
 

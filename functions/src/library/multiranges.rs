@@ -1,12 +1,14 @@
-//! The functions and operators of multiranges, for each of the six types, also with ranges on one side.
+//! The functions and operators of multiranges, also with ranges on one side.
 
 use common::datum::Datum;
+use common::ranges::RangeKind;
 use common::sqlstate::SqlState;
-use common::types::{RangeKind, Scalar, SqlType};
+use common::types::Scalar;
 use types::error::ValueError;
 use types::multirange::{self, Multirange};
 use types::range;
 
+use super::ranges::kind_of;
 use crate::definition::{Args, Definition, RowFn, fail, row};
 
 type Value = Result<Datum, ValueError>;
@@ -29,27 +31,30 @@ const SETS: [(&str, &str, RowFn); 3] = [
     ("-", "multirange_minus", |a| datum(&multirange::difference(&of(a, 0)?, &of(a, 1)?, kind_of(a.ty(0))?)?)),
 ];
 
-pub(crate) fn definitions() -> Vec<Definition> {
-    RangeKind::ALL.into_iter().flat_map(of_kind).collect()
-}
+/// The constructor of the types that users make.
+pub(crate) const CONSTRUCTOR: &str = "multirange(variadic any) any";
 
-fn of_kind(kind: RangeKind) -> Vec<Definition> {
-    let (name, range) = (Scalar::Multirange(kind).internal_name(), Scalar::Range(kind).internal_name());
-    let element = kind.element().internal_name();
+pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = vec![
-        row(&format!("{name}() {name}"), |_| datum(&Vec::new())),
-        row(&format!("{name}(variadic {range}) {name}"), construct).nullable(),
-        row(&format!("multirange({range}) {name}"), construct),
-        row(&format!("range_merge({name}) {range}"), |a| Ok(Datum::Bytea(range::to_bytes(&multirange::span(&of(a, 0)?)).into()))),
-        row(&format!("lower({name}) {element}"), |a| Ok(span(a)?.and_then(|(lower, _)| lower.value).unwrap_or(Datum::Null))),
-        row(&format!("upper({name}) {element}"), |a| Ok(span(a)?.and_then(|(_, upper)| upper.value).unwrap_or(Datum::Null))),
-        row(&format!("isempty({name}) bool"), |a| Ok(Datum::Bool(of(a, 0)?.is_empty()))),
-        row(&format!("lower_inc({name}) bool"), |a| Ok(Datum::Bool(span(a)?.is_some_and(|(lower, _)| lower.inclusive)))),
-        row(&format!("upper_inc({name}) bool"), |a| Ok(Datum::Bool(span(a)?.is_some_and(|(_, upper)| upper.inclusive)))),
-        row(&format!("lower_inf({name}) bool"), |a| Ok(Datum::Bool(span(a)?.is_some_and(|(lower, _)| lower.value.is_none())))),
-        row(&format!("upper_inf({name}) bool"), |a| Ok(Datum::Bool(span(a)?.is_some_and(|(_, upper)| upper.value.is_none())))),
-        row(&format!("set_of_unnest({name}) {range}[]"), unnest),
+        row(CONSTRUCTOR, construct).hidden(),
+        row("multirange(anyrange) anymultirange", construct),
+        row("range_merge(anymultirange) anyrange", |a| Ok(Datum::Bytea(range::to_bytes(&multirange::span(&of(a, 0)?)).into()))),
+        row("lower(anymultirange) anyelement", |a| Ok(span(a)?.and_then(|(lower, _)| lower.value).unwrap_or(Datum::Null))),
+        row("upper(anymultirange) anyelement", |a| Ok(span(a)?.and_then(|(_, upper)| upper.value).unwrap_or(Datum::Null))),
+        row("isempty(anymultirange) bool", |a| Ok(Datum::Bool(of(a, 0)?.is_empty()))),
+        row("lower_inc(anymultirange) bool", |a| Ok(Datum::Bool(span(a)?.is_some_and(|(lower, _)| lower.inclusive)))),
+        row("upper_inc(anymultirange) bool", |a| Ok(Datum::Bool(span(a)?.is_some_and(|(_, upper)| upper.inclusive)))),
+        row("lower_inf(anymultirange) bool", |a| Ok(Datum::Bool(span(a)?.is_some_and(|(lower, _)| lower.value.is_none())))),
+        row("upper_inf(anymultirange) bool", |a| Ok(Datum::Bool(span(a)?.is_some_and(|(_, upper)| upper.value.is_none())))),
+        row("set_of_unnest(anymultirange) anyrange", unnest),
     ];
+    for kind in RangeKind::BUILT_IN {
+        let (name, range) = (Scalar::Multirange(kind).internal_name(), Scalar::Range(kind).internal_name());
+        out.push(row(&format!("{name}() {name}"), construct));
+        out.push(row(&format!("{name}({range}) {name}"), construct));
+        out.push(row(&format!("{name}(variadic {range}) {name}"), construct).nullable());
+    }
+    let (name, range) = ("anymultirange", "anyrange");
     for (symbol, words, body) in PREDICATES {
         for (left, right) in [(name, name), (name, range), (range, name)] {
             out.push(row(&format!("{symbol}({left},{right}) bool"), body));
@@ -58,13 +63,17 @@ fn of_kind(kind: RangeKind) -> Vec<Definition> {
         }
     }
     for (symbol, function, body) in SETS {
-        out.extend([symbol, function].map(|n| row(&format!("{n}({name},{name}) {name}"), body)));
+        out.extend([symbol, function].map(|n| row(&format!("{n}(anymultirange,anymultirange) anymultirange"), body)));
     }
     for n in ["@>", "multirange_contains_elem"] {
-        out.push(row(&format!("{n}({name},{element}) bool"), |a| Ok(Datum::Bool(multirange::contains_value(&of(a, 0)?, a.value(1))))));
+        out.push(row(&format!("{n}(anymultirange,anyelement) bool"), |a| {
+            Ok(Datum::Bool(multirange::contains_value(&of(a, 0)?, a.value(1))))
+        }));
     }
     for n in ["<@", "elem_contained_by_multirange"] {
-        out.push(row(&format!("{n}({element},{name}) bool"), |a| Ok(Datum::Bool(multirange::contains_value(&of(a, 1)?, a.value(0))))));
+        out.push(row(&format!("{n}(anyelement,anymultirange) bool"), |a| {
+            Ok(Datum::Bool(multirange::contains_value(&of(a, 1)?, a.value(0))))
+        }));
     }
     out
 }
@@ -75,25 +84,9 @@ fn function_name(words: &str, left_is_range: bool, right_is_range: bool) -> Stri
     format!("{}_{words}_{}", word(left_is_range), word(right_is_range))
 }
 
-fn kind_of(ty: SqlType) -> Result<RangeKind, ValueError> {
-    match ty.scalar {
-        Scalar::Range(kind) | Scalar::Multirange(kind) => Ok(kind),
-        _ => fail(SqlState::INTERNAL_ERROR, format!("{ty} is no multirange")),
-    }
-}
-
 /// An argument, a range as a multirange of one.
 fn of(args: &Args<'_>, index: usize) -> Result<Multirange, ValueError> {
-    let (bytes, ty) = (args.bytes(index)?, args.ty(index));
-    let kind = kind_of(ty)?;
-    let found = match ty.scalar {
-        Scalar::Range(_) => range::from_bytes(bytes, kind).map(|range| multirange::of_range(&range)),
-        _ => multirange::from_bytes(bytes, kind),
-    };
-    match found {
-        Some(ranges) => Ok(ranges),
-        None => fail(SqlState::DATA_CORRUPTED, "a multirange is malformed"),
-    }
+    multirange::of_either(args.bytes(index)?, args.ty(index).scalar)
 }
 
 fn span(args: &Args<'_>) -> Result<range::Range, ValueError> {
@@ -108,12 +101,11 @@ fn datum(ranges: &Multirange) -> Value {
 /// `int4multirange(r, …)`
 fn construct(args: &Args<'_>) -> Value {
     let kind = kind_of(args.call.result)?;
-    match (0..args.len()).any(|at| args.is_null(at)) {
-        true if args.len() == 1 => return Ok(Datum::Null),
-        true => return fail(SqlState::NULL_VALUE_NOT_ALLOWED, "multirange values cannot contain null members"),
-        false => {}
-    }
-    let ranges = (0..args.len()).map(|at| Ok(range::from_bytes(args.bytes(at)?, kind).unwrap_or_default()));
+    let ranges = if let [Datum::Array(ranges)] = args.values { ranges } else { args.values };
+    let ranges = ranges.iter().map(|range| match range {
+        Datum::Bytea(bytes) => Ok(range::from_bytes(bytes, kind).unwrap_or_default()),
+        _ => fail(SqlState::NULL_VALUE_NOT_ALLOWED, "multirange values cannot contain null members"),
+    });
     datum(&multirange::make(ranges.collect::<Result<_, ValueError>>()?, kind)?)
 }
 

@@ -10,21 +10,22 @@ use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::expr::Like;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
 use types::error::ValueError;
+use types::letters::Letters;
 use types::like;
 use types::regexp::{Flags, Regexp};
 
 use super::text_columns::{on_arrays, texts};
 use crate::casts::kernel::on_array;
-use crate::definition::{BuildFn, ColumnFn, Definition, RowFn, build, columns, row, text};
+use crate::definition::{BuildFn, Call, ColumnFn, Definition, RowFn, build, columns, row, text};
 use crate::error::{FunctionError, Result, internal, raise};
 use crate::literals::constant;
-use crate::registry::call_hidden;
+use crate::registry::call_collated;
 use crate::typed_expr::TypedExpr;
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = vec![
         row("like_rows(text,text) bool", |a| like::like(a.text(0)?, a.text(1)?).map(Datum::Bool)).hidden(),
-        row("ilike_rows(text,text) bool", |a| like::ilike(a.text(0)?, a.text(1)?).map(Datum::Bool)).hidden(),
+        row("ilike_rows(text,text) bool", |a| like::ilike(a.text(0)?, a.text(1)?, a.call.letters()).map(Datum::Bool)).hidden(),
         row("like_escape(text,text) text", |a| text(like::like_escape(a.text(0)?, a.text(1)?)?)),
         row("like_escape(bytea,bytea) bytea", |a| Ok(Datum::Bytea(like::like_escape_bytes(a.bytes(0)?, a.bytes(1)?)?.into()))),
     ];
@@ -35,10 +36,10 @@ pub(crate) fn definitions() -> Vec<Definition> {
         ("!~~*", "icnlike", |_, args| like_of(args, true, true)),
     ];
     let regexps: [(&str, &str, ColumnFn); 4] = [
-        ("~", "regexeq", |_, a| regexp_test(a, false, false)),
-        ("!~", "regexne", |_, a| regexp_test(a, false, true)),
-        ("~*", "icregexeq", |_, a| regexp_test(a, true, false)),
-        ("!~*", "icregexne", |_, a| regexp_test(a, true, true)),
+        ("~", "regexeq", |call, a| regexp_test(call, a, false, false)),
+        ("!~", "regexne", |call, a| regexp_test(call, a, false, true)),
+        ("~*", "icregexeq", |call, a| regexp_test(call, a, true, false)),
+        ("!~*", "icregexne", |call, a| regexp_test(call, a, true, true)),
     ];
     for left in ["text", "name", "bpchar"] {
         for (op, function, body) in likes {
@@ -74,24 +75,25 @@ fn like_of(mut args: Vec<TypedExpr>, negated: bool, case_insensitive: bool) -> R
         Some(Datum::Null) => true,
         _ => false,
     };
-    if whole {
+    if whole && !(case_insensitive && text.collation.collation().is_some()) {
         let like = Like { negated, expr: Box::new(text.expr), pattern: Box::new(pattern.expr), escape_char: None, case_insensitive };
         return Ok(TypedExpr::new(Expr::Like(like), Scalar::Bool));
     }
     let key = if case_insensitive { "ilike_rows(text,text) bool" } else { "like_rows(text,text) bool" };
     let ty: SqlType = Scalar::Text.into();
-    let matches = call_hidden(key, vec![ty, ty], Scalar::Bool.into(), vec![text.expr, pattern.expr]);
+    let matches = call_collated(key, text.collation, vec![ty, ty], Scalar::Bool.into(), vec![text.expr, pattern.expr]);
     Ok(TypedExpr::new(if negated { Expr::Not(Box::new(matches)) } else { matches }, Scalar::Bool))
 }
 
 /// `text ~ pattern` and the like over columns.
-fn regexp_test(args: &ScalarFunctionArgs, ignores_case: bool, negated: bool) -> DataFusionResult<ColumnarValue> {
-    let flags = if ignores_case { Flags::ignoring_case() } else { Flags::default() };
+fn regexp_test(call: &Call<'_>, args: &ScalarFunctionArgs, ignores_case: bool, negated: bool) -> DataFusionResult<ColumnarValue> {
+    let flags = if ignores_case { Flags::ignoring_case() } else { Flags::default() }.with_letters(call.letters());
     let [text, pattern] = args.args.as_slice() else { return Err(internal("an operator has two operands")) };
     if let ColumnarValue::Scalar(ScalarValue::Utf8(Some(pattern))) = pattern {
-        let regexp = Regexp::cached(pattern, flags).map_err(raise)?;
+        // A fault in it counts when there is a text.
+        let regexp = Regexp::cached(pattern, flags);
         return on_array(text, |array| {
-            let test = |text: Option<&str>| text.map(|t| Ok(regexp.is_match(t)? != negated)).transpose();
+            let test = |text: Option<&str>| text.map(|t| Ok(regexp.as_ref().map_err(Clone::clone)?.is_match(t)? != negated)).transpose();
             booleans(texts(array)?.iter().map(test))
         });
     }
@@ -111,13 +113,13 @@ fn booleans(values: impl Iterator<Item = Result<Option<bool>, ValueError>>) -> D
 }
 
 /// Whether a pattern operator holds.
-pub(crate) fn matches(op: &str, text: &str, pattern: &str) -> Result<bool, ValueError> {
+pub(crate) fn matches(op: &str, text: &str, pattern: &str, letters: Letters) -> Result<bool, ValueError> {
     let (symbol, negated) = op.strip_prefix('!').map_or((op, false), |symbol| (symbol, true));
     let holds = match symbol {
         "~~" => like::like(text, pattern)?,
-        "~~*" => like::ilike(text, pattern)?,
-        "~*" => Regexp::cached(pattern, Flags::ignoring_case())?.is_match(text)?,
-        _ => Regexp::cached(pattern, Flags::default())?.is_match(text)?,
+        "~~*" => like::ilike(text, pattern, letters)?,
+        "~*" => Regexp::cached(pattern, Flags::ignoring_case().with_letters(letters))?.is_match(text)?,
+        _ => Regexp::cached(pattern, Flags::default().with_letters(letters))?.is_match(text)?,
     };
     Ok(holds != negated)
 }

@@ -1,8 +1,9 @@
-//! The functions and operators of ranges, for each of the six types.
+//! The functions and operators of ranges.
 
 use common::datum::Datum;
+use common::ranges::RangeKind;
 use common::sqlstate::SqlState;
-use common::types::{RangeKind, Scalar, SqlType};
+use common::types::{Scalar, SqlType};
 use types::error::ValueError;
 use types::range::{self, Bound, Range};
 
@@ -39,33 +40,33 @@ const QUESTIONS: [Question; 5] = [
     ("upper_inf", |r| r.as_ref().is_some_and(|(_, upper)| upper.value.is_none())),
 ];
 
-pub(crate) fn definitions() -> Vec<Definition> {
-    RangeKind::ALL.into_iter().flat_map(of_kind).collect()
-}
+/// The constructor of the types that users make.
+pub(crate) const CONSTRUCTOR: &str = "range(variadic any) any";
 
-fn of_kind(kind: RangeKind) -> Vec<Definition> {
-    let name = Scalar::Range(kind).internal_name();
-    let element = kind.element().internal_name();
+pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = vec![
-        row(&format!("{name}({element},{element}) {name}"), construct).nullable(),
-        row(&format!("{name}({element},{element},text) {name}"), construct).nullable(),
-        row(&format!("range_merge({name},{name}) {name}"), |a| datum(&range::union(&of(a, 0)?, &of(a, 1)?, self::kind(a, 0)?, true)?)),
-        row(&format!("lower({name}) {element}"), |a| Ok(of(a, 0)?.and_then(|(lower, _)| lower.value).unwrap_or(Datum::Null))),
-        row(&format!("upper({name}) {element}"), |a| Ok(of(a, 0)?.and_then(|(_, upper)| upper.value).unwrap_or(Datum::Null))),
+        row(CONSTRUCTOR, construct).nullable().hidden(),
+        row("range_merge(anyrange,anyrange) anyrange", |a| datum(&range::union(&of(a, 0)?, &of(a, 1)?, kind(a, 0)?, true)?)),
+        row("lower(anyrange) anyelement", |a| Ok(of(a, 0)?.and_then(|(lower, _)| lower.value).unwrap_or(Datum::Null))),
+        row("upper(anyrange) anyelement", |a| Ok(of(a, 0)?.and_then(|(_, upper)| upper.value).unwrap_or(Datum::Null))),
     ];
+    for kind in RangeKind::BUILT_IN {
+        let (name, element) = (Scalar::Range(kind).internal_name(), kind.element().scalar.internal_name());
+        out.extend(["", ",text"].map(|flags| row(&format!("{name}({element},{element}{flags}) {name}"), construct).nullable()));
+    }
     for (symbol, function, body) in PREDICATES {
-        out.extend([symbol, function].map(|n| row(&format!("{n}({name},{name}) bool"), body)));
+        out.extend([symbol, function].map(|n| row(&format!("{n}(anyrange,anyrange) bool"), body)));
     }
     for (symbol, function, body) in SETS {
-        out.extend([symbol, function].map(|n| row(&format!("{n}({name},{name}) {name}"), body)));
+        out.extend([symbol, function].map(|n| row(&format!("{n}(anyrange,anyrange) anyrange"), body)));
     }
     for n in ["@>", "range_contains_elem"] {
-        out.push(row(&format!("{n}({name},{element}) bool"), |a| Ok(Datum::Bool(range::contains_value(&of(a, 0)?, a.value(1))))));
+        out.push(row(&format!("{n}(anyrange,anyelement) bool"), |a| Ok(Datum::Bool(range::contains_value(&of(a, 0)?, a.value(1))))));
     }
     for n in ["<@", "elem_contained_by_range"] {
-        out.push(row(&format!("{n}({element},{name}) bool"), |a| Ok(Datum::Bool(range::contains_value(&of(a, 1)?, a.value(0))))));
+        out.push(row(&format!("{n}(anyelement,anyrange) bool"), |a| Ok(Datum::Bool(range::contains_value(&of(a, 1)?, a.value(0))))));
     }
-    let question = |(question, _): (&str, fn(&Range) -> bool)| row(&format!("{question}({name}) bool"), ask);
+    let question = |(question, _): (&str, fn(&Range) -> bool)| row(&format!("{question}(anyrange) bool"), ask);
     out.extend(QUESTIONS.map(question));
     out
 }
@@ -76,11 +77,9 @@ fn ask(args: &Args<'_>) -> Value {
     Ok(Datum::Bool(answer))
 }
 
-fn kind_of(ty: SqlType) -> Result<RangeKind, ValueError> {
-    match ty.scalar {
-        Scalar::Range(kind) => Ok(kind),
-        _ => fail(SqlState::INTERNAL_ERROR, format!("{ty} is no range")),
-    }
+/// Which ranges a type of ranges or multiranges has.
+pub(super) fn kind_of(ty: SqlType) -> Result<RangeKind, ValueError> {
+    ty.scalar.range_kind().ok_or_else(|| ValueError::new(SqlState::INTERNAL_ERROR, format!("{ty} is no range")))
 }
 
 fn kind(args: &Args<'_>, index: usize) -> Result<RangeKind, ValueError> {
@@ -122,6 +121,6 @@ fn construct(args: &Args<'_>) -> Value {
         }
     };
     let value = |index: usize| (!args.is_null(index)).then(|| args.value(index).clone());
-    let (lower, upper) = (Bound::new(value(0), lower_inclusive, true), Bound::new(value(1), upper_inclusive, false));
-    datum(&range::make(lower, upper, kind_of(args.call.result)?)?)
+    let kind = kind_of(args.call.result)?;
+    datum(&range::make(Bound::new(value(0), lower_inclusive, true, kind), Bound::new(value(1), upper_inclusive, false, kind), kind)?)
 }

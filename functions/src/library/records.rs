@@ -13,6 +13,7 @@ use types::{json, json_record, record_text};
 
 use crate::casts::coerce;
 use crate::casts::values::{CastEnvironment, cast_value};
+use crate::collation::Derivation;
 use crate::context::{CastContext, ExprContext};
 use crate::definition::{Args, Definition, fail, row};
 use crate::error::{FunctionError, Result};
@@ -58,7 +59,9 @@ pub fn row_value(fields: Vec<(String, TypedExpr)>, of: Option<RowType>, optional
         }
         None => {
             let shape = fields.iter().map(|(name, value)| (name.clone(), value.ty));
-            (RowType::intern(RowDefinition::anonymous(shape)), fields.into_iter().map(|(_, value)| value).collect())
+            let mut shape = RowDefinition::anonymous(shape);
+            shape.attributes.iter_mut().zip(&fields).for_each(|(attribute, (_, value))| attribute.collation = value.collation.collation());
+            (RowType::intern(shape), fields.into_iter().map(|(_, value)| value).collect())
         }
     };
     made(ty, args, optional)
@@ -87,7 +90,7 @@ pub fn row_entries(value: &TypedExpr) -> Option<Vec<TypedExpr>> {
         // The modifier is known by the definition.
         let named = definition.attributes.get(at).map_or(*ty, |attribute| attribute.ty);
         let ty = if told(named) == *ty { named } else { *ty };
-        decimal_of(arg, ty)
+        decimal_of(arg, ty).collated(collation_at(value, at))
     };
     Some(call.args.iter().zip(function.arg_types()).enumerate().map(whole).collect())
 }
@@ -123,7 +126,14 @@ pub fn row_field(row: &TypedExpr, name: &str) -> Option<TypedExpr> {
 
 fn field_at(row: &TypedExpr, at: usize, ty: SqlType) -> TypedExpr {
     let entry = row_entries(row).and_then(|entries| entries.into_iter().nth(at));
-    entry.filter(|entry| entry.ty == ty).unwrap_or_else(|| field_of(row.expr.clone(), at, ty))
+    entry.filter(|entry| entry.ty == ty).unwrap_or_else(|| field_of(row.expr.clone(), at, ty).collated(collation_at(row, at)))
+}
+
+fn collation_at(row: &TypedExpr, at: usize) -> Derivation {
+    row.ty
+        .row_definition()
+        .and_then(|definition| definition.attributes.get(at)?.collation)
+        .map_or(Derivation::Default, Derivation::Implicit)
 }
 
 /// All columns of a row with their names.

@@ -30,13 +30,13 @@ fn similar() -> Vec<Definition> {
             text(similar_to_regexp(a.text(0)?, if a.is_null(1) { "\\" } else { a.text(1)? })?)
         })
         .nullable(),
-        row("substring(text,text) text", |a| optional(regexps::first_part(&*Regexp::cached(a.text(1)?, Flags::default())?, a.text(0)?)?)),
+        row("substring(text,text) text", |a| optional(regexps::first_part(&*compiled(a, a.text(1)?, Flags::default())?, a.text(0)?)?)),
         row("substring(text,text,text) text", |a| {
             // PostgreSQL has written it in SQL.
             let context = || "SQL function \"substring\" statement 1".to_owned();
             let pattern = similar_to_regexp(a.text(1)?, a.text(2)?)
                 .map_err(|error| ValueError::Within { error: Box::new(error), context: context() })?;
-            optional(regexps::first_part(&*Regexp::cached(&pattern, Flags::default())?, a.text(0)?)?)
+            optional(regexps::first_part(&*compiled(a, &pattern, Flags::default())?, a.text(0)?)?)
         }),
     ]
 }
@@ -46,6 +46,11 @@ fn optional(value: Option<&str>) -> Value {
     Ok(value.map_or(Datum::Null, |value| Datum::Text(value.to_owned())))
 }
 
+/// An expression in the call's collation.
+fn compiled(args: &Args<'_>, pattern: &str, flags: Flags) -> Result<Arc<Regexp>, ValueError> {
+    Regexp::cached(pattern, flags.with_letters(args.call.letters()))
+}
+
 fn replacing() -> Vec<Definition> {
     vec![
         row("regexp_replace(text,text,text) text", |a| replaced(a, Flags::default(), 1, 1)),
@@ -53,16 +58,18 @@ fn replacing() -> Vec<Definition> {
             let flags = replace_flags(a.text(3)?)?;
             replaced(a, flags, 1, i32::from(!flags.global))
         }),
-        row("regexp_replace(text,text,text,int4) text", |a| replaced(a, Flags::default(), a.int4(3)?, 1)),
-        row("regexp_replace(text,text,text,int4,int4) text", |a| replaced(a, Flags::default(), a.int4(3)?, a.int4(4)?)),
-        row("regexp_replace(text,text,text,int4,int4,text) text", |a| {
-            let start = positive(a, 3, "start")?;
-            if a.int4(4)? < 0 {
-                return Err(regexps::bad_parameter("n", a.int4(4)?));
-            }
-            replaced(a, Flags::parse(a.text(5)?)?, start, a.int4(4)?)
-        }),
+        row("regexp_replace(text,text,text,int4) text", replaced_from),
+        row("regexp_replace(text,text,text,int4,int4) text", replaced_from),
+        row("regexp_replace(text,text,text,int4,int4,text) text", replaced_from),
     ]
+}
+
+fn replaced_from(args: &Args<'_>) -> Value {
+    let (start, n) = (positive(args, 3, "start")?, integer(args, 4, 1)?);
+    if n < 0 {
+        return Err(regexps::bad_parameter("n", n));
+    }
+    replaced(args, Flags::parse(if args.len() > 5 { args.text(5)? } else { "" })?, start, n)
 }
 
 /// The flags of `regexp_replace`; a number there is probably meant as a position.
@@ -78,7 +85,7 @@ fn replace_flags(letters: &str) -> Result<Flags, ValueError> {
 }
 
 fn replaced(args: &Args<'_>, flags: Flags, start: i32, n: i32) -> Value {
-    text(regexps::replace(&*Regexp::cached(args.text(1)?, flags)?, args.text(0)?, args.text(2)?, start, n)?)
+    text(regexps::replace(&*compiled(args, args.text(1)?, flags)?, args.text(0)?, args.text(2)?, start, n)?)
 }
 
 /// The flags in an argument, if it is there, for a function that does not take "g".
@@ -101,7 +108,7 @@ fn flags_without_global(args: &Args<'_>, index: usize) -> Result<Flags, ValueErr
 
 /// The expression in argument 1 with the flags in another argument.
 fn expression(args: &Args<'_>, flags: usize) -> Result<Arc<Regexp>, ValueError> {
-    Regexp::cached(args.text(1)?, flags_without_global(args, flags)?)
+    compiled(args, args.text(1)?, flags_without_global(args, flags)?)
 }
 
 /// An integer argument, or what it is when it is not there.
@@ -184,7 +191,7 @@ fn splitting() -> Vec<Definition> {
 fn regexp_matches(args: &Args<'_>) -> Value {
     let flags = Flags::parse(if args.len() > 2 { args.text(2)? } else { "" })?;
     let value = args.text(0)?;
-    let found = regexps::matches(&*Regexp::cached(args.text(1)?, flags)?, value, flags.global)?;
+    let found = regexps::matches(&*compiled(args, args.text(1)?, flags)?, value, flags.global)?;
     Ok(Datum::Array(found.iter().map(|found| parts_of(value, found)).collect()))
 }
 

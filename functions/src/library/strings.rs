@@ -58,7 +58,7 @@ fn positions() -> Vec<Definition> {
 
 fn changes() -> Vec<Definition> {
     vec![
-        row("initcap(text) text", |a| text(strings::initcap(a.text(0)?))),
+        row("initcap(text) text", |a| text(a.call.letters().initcap(a.text(0)?))),
         row("overlay(text,text,int4) text", |a| text(strings::overlay(a.text(0)?, a.text(1)?, a.int4(2)?, None)?)),
         row("overlay(text,text,int4,int4) text", |a| text(strings::overlay(a.text(0)?, a.text(1)?, a.int4(2)?, Some(a.int4(3)?))?)),
         row("lpad(text,int4) text", |a| text(strings::lpad(a.text(0)?, a.int4(1)?, " ")?)),

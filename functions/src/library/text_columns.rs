@@ -16,8 +16,8 @@ use crate::error::{Result, internal, raise};
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = vec![
-        columns("lower(text) text", |_, a| text_to_text(a, strings::to_lower)),
-        columns("upper(text) text", |_, a| text_to_text(a, strings::to_upper)),
+        columns("lower(text) text", |call, a| text_to_text(a, |text| call.letters().to_lower(text))),
+        columns("upper(text) text", |call, a| text_to_text(a, |text| call.letters().to_upper(text))),
         columns("btrim(text) text", |_, a| text_to_part(a, |t| t.trim_matches(' '))),
         columns("ltrim(text) text", |_, a| text_to_part(a, |t| t.trim_start_matches(' '))),
         columns("rtrim(text) text", |_, a| text_to_part(a, |t| t.trim_end_matches(' '))),
@@ -56,7 +56,7 @@ fn text_to_int4(args: &ScalarFunctionArgs, function: fn(&str) -> i32) -> DataFus
     })
 }
 
-fn text_to_text(args: &ScalarFunctionArgs, function: fn(&str) -> String) -> DataFusionResult<ColumnarValue> {
+fn text_to_text(args: &ScalarFunctionArgs, function: impl Fn(&str) -> String + Copy) -> DataFusionResult<ColumnarValue> {
     on_array(only(args)?, |array| {
         let texts = texts(array)?;
         let mut builder = StringBuilder::with_capacity(texts.len(), texts.value_data().len());

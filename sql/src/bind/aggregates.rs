@@ -163,7 +163,8 @@ fn collector<'e>(env: &Environment<'e>, what: &str) -> Result<&'e Collected> {
 /// and subqueries: where that name is taken, it gets another.
 pub(super) fn place_among(call: Expr, calls: &mut Vec<Expr>) -> usize {
     let is_it = |known: &Expr| if let Expr::Alias(named) = known { *named.expr == call } else { *known == call };
-    calls.iter().position(is_it).unwrap_or_else(|| {
+    let draws_anew = matches!(call, Expr::AggregateFunction(_)) && call.is_volatile();
+    calls.iter().position(is_it).filter(|_| !draws_anew).unwrap_or_else(|| {
         let column = result_column(&call);
         let is_taken = calls.iter().any(|known| result_column(known) == column);
         calls.push(if is_taken { call.alias(super::plan_name(&column.name, &calls.len().to_string())) } else { call });

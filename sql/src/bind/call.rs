@@ -117,6 +117,12 @@ impl Binder<'_> {
         if name == "coalesce" && given.positional.iter().any(|arg| super::select::has_set(&arg.expr)) {
             return Err(super::expression::sets_not_allowed("COALESCE"));
         }
+        if routines.iter().any(|routine| routine.is_constructor)
+            && matches!(given.positional.as_slice(), [only] if only.is_unknown())
+            && !given.variadic
+        {
+            return self.call_of_no_function(function, env);
+        }
         if !routines.is_empty()
             && let Some(call) = self.routine_call(&routines, &function.name, &given, None)?
         {

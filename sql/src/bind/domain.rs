@@ -20,7 +20,7 @@ use crate::error::Result;
 impl Binder<'_> {
     /// Checks what a constant has in it, as reading it does.
     pub(crate) fn check_parts(&self, value: &TypedExpr) -> Result<()> {
-        let may_have_parts = value.ty.scalar.is_row() || value.ty.is_array && value.ty.alias.is_some();
+        let may_have_parts = value.ty.scalar.is_made() || value.ty.is_array && value.ty.alias.is_some();
         let Some(constant) = resolve::constant(&value.expr, value.ty).filter(|_| may_have_parts) else { return Ok(()) };
         match domain_conditions(value.ty, value.ty.alias_oid(), &self.settings)? {
             Some(conditions) => Ok(conditions.check_parts(&constant, &self.settings)?),
@@ -45,7 +45,10 @@ pub fn domain_conditions(ty: SqlType, domain: Option<Oid>, settings: &SessionSet
     Ok(match (domain.and_then(|domain| settings.types.by_either_oid(domain)), ty.scalar) {
         (Some((domain, false)), _) => of_domain(domain, settings)?,
         (Some((domain, true)), _) => of_domain(domain, settings)?.map(elements),
-        (None, Scalar::Row(of)) if ty.is_array => of_columns(of, settings)?.map(elements),
+        (None, _) if ty.is_array => domain_conditions(ty.element(), None, settings)?.map(elements),
+        (None, Scalar::Range(kind) | Scalar::Multirange(kind)) => {
+            domain_conditions(kind.element(), kind.element().alias_oid(), settings)?.map(|of| Conditions::Bounds(ty.scalar, Box::new(of)))
+        }
         (None, Scalar::Row(of)) => of_columns(of, settings)?,
         (None, _) => None,
     })
@@ -67,7 +70,7 @@ fn of_domain(ty: &UserType, settings: &SessionSettings) -> Result<Option<Conditi
         let mut sorted: Vec<_> = domain.checks.iter().collect();
         sorted.sort_by(|a, b| a.name.cmp(&b.name));
         for check in sorted {
-            let condition = super::bind_check(&check.expression, &[(VALUE.to_owned(), base, None)], &reader)?;
+            let condition = super::bind_check(&check.expression, &[(VALUE.to_owned(), base, domain.base.domain_collation())], &reader)?;
             checks.push(Check::new(&check.name, &check.expression, condition.expr));
         }
     }

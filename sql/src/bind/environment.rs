@@ -22,8 +22,8 @@ pub(crate) struct Collected {
     pub(crate) direct_arguments: RefCell<Vec<Expr>>,
     /// Values of groups and windows that subqueries name, each with the column that it gets.
     pub(crate) exported: RefCell<Vec<(Column, Expr)>>,
-    /// The items of the select list that have subqueries, which get other names in the plan each time that they are bound.
-    pub(crate) with_subqueries: RefCell<Vec<(Tree, TypedExpr)>>,
+    /// The items of the select list that may have subqueries or volatile aggregates, which get other names in the plan each time that they are bound.
+    pub(crate) listed: RefCell<Vec<(Tree, TypedExpr)>>,
     /// There is a GROUP BY.
     pub(crate) has_groups: bool,
     /// The order in which FROM gives the rows, for the aggregates that tell it.

@@ -160,13 +160,13 @@ impl Binder<'_> {
                 Tree::Array(inner) if !inner.named => self.array_as(inner, ty, env)?,
                 tree => {
                     let value = self.expression(tree, env)?;
-                    let part = if value.ty.is_array { ty } else { ty.element() };
+                    let part = if value.ty.is_array && !value.ty.is_domain_over_arrays() { ty } else { ty.element() };
                     self.cast_to(value, part).map_err(|error| self.placed(tree, error))?
                 }
             });
         }
         let is_empty = |value: &TypedExpr| resolve::constant(&value.expr, value.ty) == Some(Datum::Array(Array::default()));
-        if elements.iter().all(is_empty) {
+        if elements.iter().all(|value| value.ty == ty && is_empty(value)) {
             return Ok(resolve::literal(&Datum::Array(Array::default()), ty));
         }
         Ok(resolve::array_constructor(&self.cx(), elements)?)

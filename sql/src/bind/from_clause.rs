@@ -365,8 +365,8 @@ fn system_row_type(info: &RelationInfo) -> RowType {
     let (oid, array_oid) = row_type_oids(info.oid);
     let last = info.columns.iter().map(|column| column.attnum).max().unwrap_or(0);
     let attribute = |attnum: i16| match info.columns.iter().find(|column| column.attnum == attnum) {
-        Some(column) => Attribute { name: column.name.clone(), ty: column.ty, domain: None, dropped: false },
-        None => Attribute { name: String::new(), ty: Scalar::Int4.into(), domain: None, dropped: true },
+        Some(column) => Attribute { name: column.name.clone(), ty: column.ty, domain: None, dropped: false, collation: column.collation },
+        None => Attribute { name: String::new(), ty: Scalar::Int4.into(), domain: None, dropped: true, collation: None },
     };
     let display_name = types::quoting::quote_ident(&info.name);
     let in_path = matches!(info.schema.as_str(), "public" | "pg_catalog");

@@ -71,13 +71,8 @@ impl Binder<'_> {
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Source> {
-        let (mut left, mut right) = (left, right);
-        if matches!(kind, JoinType::Left | JoinType::Full) {
-            super::rows::make_optional(&mut right.scope);
-        }
-        if matches!(kind, JoinType::Right | JoinType::Full) {
-            super::rows::make_optional(&mut left.scope);
-        }
+        let left = if matches!(kind, JoinType::Right | JoinType::Full) { self.optional(left)? } else { left };
+        let right = if matches!(kind, JoinType::Left | JoinType::Full) { self.optional(right)? } else { right };
         match constraint {
             JoinConstraint::None => {
                 let mut scope = left.scope;
@@ -203,6 +198,7 @@ impl Binder<'_> {
         let is_true = |c: &JoinConstraint| matches!(c, JoinConstraint::On(e) if e.to_string().eq_ignore_ascii_case("true"));
         if let Some(call) = FunctionItem::of(factor)
             && (matches!(constraint, JoinConstraint::None) || is_true(constraint))
+            && (kind == JoinType::Inner || self.missing_rows.get() != super::rows::MissingRows::Marked)
         {
             return self.function_item(left, &call, kind == JoinType::Left, (outer, ctes));
         }

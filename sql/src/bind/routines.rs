@@ -146,7 +146,15 @@ impl Binder<'_> {
         if let Some(value) = self.inlined(&routine, &args)? {
             return Ok(Some(BoundRoutine { routine, value }));
         }
-        self.calls_routines.set(true);
+        if routine.is_constructor {
+            args = args
+                .into_iter()
+                .zip(&routine.parameters)
+                .map(|(arg, parameter)| self.as_domain(arg, parameter.domain))
+                .collect::<Result<_>>()?;
+        } else {
+            self.calls_routines.set(true);
+        }
         let row = record.filter(|_| routine.result == RoutineType::Value(Scalar::Record.into()));
         let value = routines::call(&self.cx(), &routine, args, row)?;
         Ok(Some(BoundRoutine { routine, value }))

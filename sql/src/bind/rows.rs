@@ -1,37 +1,94 @@
 //! Rows as values: of FROM items, of constructors, and their columns.
 
+use std::sync::Arc;
+
+use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
+use datafusion::common::Column;
+use datafusion::logical_expr::{Expr, LogicalPlan, lit, when};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{AccessExpr, Expr as Tree, FunctionArg, FunctionArgExpr, Ident, ObjectName, Values};
 
 use super::Binder;
 use super::environment::Environment;
-use super::scope::{Scope, ScopeColumn, ScopeTable, folded};
+use super::from_clause::Source;
+use super::outer_references::{as_subquery, outer_reference};
+use super::relation::with_column;
+use super::scope::{ScopeColumn, folded};
 use crate::error::{BindError, Result};
 use crate::rewrites::ROW_STAR;
 use crate::schema::ColumnInfo;
 use crate::subscript_targets::Step;
 
+/// The system column of a FROM item that is NULL where an outer join has no row of it.
+const PRESENT: &str = "\u{1}present";
+
+/// Whether outer joins tell a missing row from a row of NULLs. That takes a column, and few statements look: these are bound a second time.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(super) enum MissingRows {
+    #[default]
+    Unmarked,
+    Wanted,
+    Marked,
+}
+
 impl Binder<'_> {
+    /// The side of an outer join that may be missing.
+    pub(super) fn optional(&self, Source { plan, mut scope }: Source) -> Result<Source> {
+        let mark = (self.missing_rows.get() == MissingRows::Marked)
+            .then(|| Column::new(Some(self.unique("p")), super::plan_name("", &self.unique("p"))));
+        for item in scope.tables.iter_mut().filter(|item| !item.optional) {
+            item.optional = true;
+            let value = mark.clone().filter(|_| item.primary_key.is_empty()).map(|mark| TypedExpr::new(Expr::Column(mark), Scalar::Bool));
+            item.system.extend(value.map(|value| ScopeColumn {
+                name: PRESENT.into(),
+                arrow: value.arrow(),
+                value,
+                origin: None,
+                merged: false,
+            }));
+        }
+        let plan = match (mark, plan) {
+            (None, plan) => plan,
+            (Some(mark), LogicalPlan::Subquery(lateral)) => {
+                LogicalPlan::Subquery(as_subquery(with_column(Arc::unwrap_or_clone(lateral.subquery), mark, lit(true))?))
+            }
+            (Some(mark), plan) => with_column(plan, mark, lit(true))?,
+        };
+        Ok(Source { plan, scope })
+    }
+
     /// The row of a FROM item, or the value of a function there that answers one.
     pub(crate) fn whole_row(&self, name: &str, env: &Environment<'_>) -> Result<Option<TypedExpr>> {
-        if let Some(item) = env.scope.table(None, name)? {
+        self.item_row(name, env, true)
+    }
+
+    /// The same; where an outer join has none it is NULL if it `may_miss`, and else a row of NULLs.
+    fn item_row(&self, name: &str, env: &Environment<'_>, may_miss: bool) -> Result<Option<TypedExpr>> {
+        for (depth, level) in std::iter::successors(Some(env), |level| level.outer).enumerate() {
+            let Some(item) = level.scope.table(None, name)? else { continue };
             item.columns.iter().for_each(|column| self.note_read(column));
-            return Ok(Some(row_of(item, |column| column.value.clone())));
-        }
-        let mut outer = env.outer;
-        while let Some(enclosing) = outer {
-            if let Some(item) = enclosing.scope.table(None, name)? {
-                item.columns.iter().for_each(|column| self.note_read(column));
-                let reference = |column: &ScopeColumn| {
-                    let reference = super::outer_references::outer_reference(column, enclosing.scope);
-                    TypedExpr { expr: reference, ..column.value.clone() }
-                };
-                return Ok(Some(row_of(item, reference)));
+            let value = |column: &ScopeColumn| match depth {
+                0 => column.value.clone(),
+                _ => TypedExpr { expr: outer_reference(column, level.scope), ..column.value.clone() },
+            };
+            let row = match item.columns.as_slice() {
+                [only] if item.is_value => return Ok(Some(value(only))),
+                columns => {
+                    resolve::row_value(columns.iter().map(|column| (column.name.clone(), value(column))).collect(), item.row_type, false)
+                }
+            };
+            if item.optional && may_miss {
+                if let Some(witness) = item.primary_key.first().map(|at| &item.columns[*at]).or(item.column(PRESENT)?) {
+                    return Ok(Some(TypedExpr { expr: when(value(witness).expr.is_not_null(), row.expr).end()?, ..row }));
+                }
+                if self.missing_rows.replace(MissingRows::Wanted) == MissingRows::Marked {
+                    return Err(Report::internal("an outer join has not marked its rows").into());
+                }
             }
-            outer = enclosing.outer;
+            return Ok(Some(row));
         }
         Ok(None)
     }
@@ -51,7 +108,7 @@ impl Binder<'_> {
 
     /// `t.*` in a row.
     pub(crate) fn columns_of_item(&self, name: &ObjectName, env: &Environment<'_>) -> Result<Vec<TypedExpr>> {
-        let row = self.row_of_item(name, env)?;
+        let row = self.starred_item(name, env, false)?;
         Ok(match resolve::row_fields(&row) {
             Some(fields) => fields.into_iter().map(|(_, value)| value).collect(),
             // The one value of a function's rows.
@@ -61,9 +118,13 @@ impl Binder<'_> {
 
     /// `t.*` as an argument.
     pub(crate) fn row_of_item(&self, name: &ObjectName, env: &Environment<'_>) -> Result<TypedExpr> {
+        self.starred_item(name, env, true)
+    }
+
+    fn starred_item(&self, name: &ObjectName, env: &Environment<'_>, may_miss: bool) -> Result<TypedExpr> {
         let parts = super::from_clause::name_parts(name)?;
         let table = parts.last().map_or("", String::as_str);
-        match self.whole_row(table, env)? {
+        match self.item_row(table, env, may_miss)? {
             Some(row) => Ok(row),
             None => self.or_variable(None, &parts)?.ok_or_else(|| super::select::missing_from(table)),
         }
@@ -133,17 +194,6 @@ fn field_mismatch(error: functions::error::FunctionError, field: &str) -> BindEr
         }
         .into(),
         other => other.into(),
-    }
-}
-
-/// The row of a FROM item whose columns are found by `value`.
-fn row_of(item: &ScopeTable, value: impl Fn(&ScopeColumn) -> TypedExpr) -> TypedExpr {
-    match item.columns.as_slice() {
-        [only] if item.is_value => value(only),
-        columns => {
-            let fields = columns.iter().map(|column| (column.name.clone(), value(column))).collect();
-            resolve::row_value(fields, item.row_type, item.optional)
-        }
     }
 }
 
@@ -234,11 +284,4 @@ pub(crate) fn starred(tree: &Tree) -> Option<Tree> {
 /// Whether an access ends in `.*`.
 pub(crate) fn is_star(chain: &[AccessExpr]) -> bool {
     matches!(chain.last(), Some(AccessExpr::Dot(Tree::Identifier(name))) if name.value == ROW_STAR)
-}
-
-/// Marks the items of one side of an outer join: their rows may be missing.
-pub(crate) fn make_optional(scope: &mut Scope) {
-    for table in &mut scope.tables {
-        table.optional = true;
-    }
 }

@@ -111,6 +111,7 @@ impl Binder<'_> {
         };
         let mut parts = self.expressions(select, order, &env)?;
         let grouping = self.grouping(select, &parts.outputs, &env)?;
+        self.check_windows(&env)?;
         let is_grouped = grouping.is_some() || parts.having.is_some() || !collected.aggregates.borrow().is_empty();
         (parts.windows, parts.sets, parts.exported) = (collected.windows.take(), collected.sets.take(), collected.exported.take());
         if let Some((clause, rows)) = locking {
@@ -315,8 +316,10 @@ impl Binder<'_> {
 
     fn output(&self, tree: &Tree, name: String, env: &Environment<'_>) -> Result<Output> {
         let value = self.expression(tree, env)?;
-        if let Some(collected) = env.collected.filter(|_| functions::effects::has_subquery(&value.expr)) {
-            collected.with_subqueries.borrow_mut().push((unnested(tree).clone(), value.clone()));
+        let is_unique =
+            |all: &&Collected| functions::effects::has_subquery(&value.expr) || all.aggregates.borrow().iter().any(Expr::is_volatile);
+        if let Some(collected) = env.collected.filter(is_unique) {
+            collected.listed.borrow_mut().push((unnested(tree).clone(), value.clone()));
         }
         let origin = match &value.expr {
             Expr::Column(_) => env.scope.tables.iter().flat_map(|t| &t.columns).find(|c| c.value.expr == value.expr).and_then(|c| c.origin),
@@ -327,7 +330,7 @@ impl Binder<'_> {
 
     /// An expression that may repeat an item of the select list.
     pub(super) fn listed_or_new(&self, tree: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
-        let listed = env.collected.and_then(|all| all.with_subqueries.borrow().iter().find(|(item, _)| item == unnested(tree)).cloned());
+        let listed = env.collected.and_then(|all| all.listed.borrow().iter().find(|(item, _)| item == unnested(tree)).cloned());
         listed.map_or_else(|| self.expression(tree, env), |(_, value)| Ok(value))
     }
 

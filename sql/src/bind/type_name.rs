@@ -105,14 +105,11 @@ pub(crate) fn made_type(name: &ObjectName, settings: &SessionSettings) -> Option
 
 /// The type of arrays of a type; arrays of arrays have the type of arrays.
 fn array_of(element: NamedType) -> Result<NamedType> {
-    if element.domain.is_some() && element.ty.is_array && !element.of_elements {
-        return Err(BindError::unsupported("an array of a domain over arrays"));
-    }
     if matches!(element.ty.scalar, Scalar::Void | Scalar::Unknown) {
         return Err(unknown(&format!("{}[]", element.ty)));
     }
     let of_elements = element.domain.is_some();
-    Ok(NamedType { ty: SqlType::array_of(element.ty.element()), domain: element.domain, of_elements })
+    Ok(NamedType { ty: SqlType::array_of(element.ty), domain: element.domain, of_elements })
 }
 
 /// The type of the values that a type name means.

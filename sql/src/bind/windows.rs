@@ -14,7 +14,7 @@ use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{Expr as Tree, Function, NamedWindowDefinition, NamedWindowExpr, WindowSpec, WindowType};
 
 use super::Binder;
-use super::environment::{Environment, NamedWindow};
+use super::environment::{Collected, Environment, NamedWindow};
 use super::scope::folded;
 use super::select::{WINDOW, placeholder};
 use crate::error::{BindError, Result};
@@ -39,25 +39,38 @@ impl Binder<'_> {
             WindowType::NamedWindow(window) => self.named_window(window, env.named_windows)?.clone(),
         };
         let cx = self.cx();
-        let definition = Environment { sets_allowed: true, ..env.inside("window definitions", true, false) };
-        let mut partition_by = Vec::with_capacity(spec.partition_by.len());
-        for tree in &spec.partition_by {
-            let value = resolve::settle_unknown(&cx, self.expression(tree, &definition)?)?;
-            partition_by.push(resolve::group_key_expr(&cx, value)?.expr);
-        }
-        let order_by = self.sort_keys(&spec.order_by, &definition)?;
-        let is_of_groups = |frame: &sqlparser::ast::WindowFrame| frame.units == sqlparser::ast::WindowFrameUnits::Groups;
-        if order_by.is_empty() && spec.window_frame.as_ref().is_some_and(is_of_groups) {
-            return Err(BindError::new(SqlState::WINDOWING_ERROR, "GROUPS mode requires an ORDER BY clause"));
-        }
+        let (partition_by, order_by) = self.window_keys(&spec, env)?;
         if spec.window_frame.as_ref().is_some_and(is_empty) {
             spec.window_frame = None;
             self.over_nothing(&mut call)?;
         }
-        let (frame, sought) = self.frame(&spec, &order_by, &inside)?;
+        let (frame, sought) = self.frame(&spec, &order_by, &env.inside("window definitions", true, false))?;
         let bound = resolve::window(&cx, WindowCall { function: call, partition_by, order_by, frame, sought, exclusion })?;
         let expr = take_windows(bound.expr.clone(), &collected.windows)?;
         Ok(TypedExpr { expr, ..bound })
+    }
+
+    /// PARTITION BY and ORDER BY.
+    fn window_keys(&self, spec: &WindowSpec, env: &Environment<'_>) -> Result<(Vec<Expr>, Vec<SortKey>)> {
+        if let Some(frame) = &spec.window_frame {
+            check_bounds(&frame.start_bound, frame.end_bound.as_ref())?;
+        }
+        let definition = Environment { sets_allowed: true, ..env.inside("window definitions", true, false) };
+        let order_by = self.sort_keys(&spec.order_by, &definition)?;
+        let key = |tree| Ok(resolve::group_key_expr(&self.cx(), self.expression(tree, &definition)?)?.expr);
+        let partition_by = spec.partition_by.iter().map(key).collect::<Result<_>>()?;
+        let is_of_groups = |frame: &sqlparser::ast::WindowFrame| frame.units == sqlparser::ast::WindowFrameUnits::Groups;
+        if order_by.is_empty() && spec.window_frame.as_ref().is_some_and(is_of_groups) {
+            return Err(BindError::new(SqlState::WINDOWING_ERROR, "GROUPS mode requires an ORDER BY clause"));
+        }
+        Ok((partition_by, order_by))
+    }
+
+    /// Finds the faults of a WINDOW clause, whether its windows are used or not.
+    pub(super) fn check_windows(&self, env: &Environment<'_>) -> Result<()> {
+        let unused = Collected::default();
+        let env = Environment { collected: Some(&unused), ..env.inside(env.clause, true, false) };
+        env.named_windows.iter().try_for_each(|window| self.window_keys(&window.spec, &env).map(drop))
     }
 
     /// Makes a call over whatever frame one over an empty frame. Functions of the partition do not look at the frame.
@@ -126,7 +139,6 @@ impl Binder<'_> {
         let Some(frame) = &spec.window_frame else {
             return Ok((WindowFrame::new(order_by.first().map(|_| false)), None));
         };
-        check_bounds(&frame.start_bound, frame.end_bound.as_ref())?;
         let current = sqlparser::ast::WindowFrameBound::CurrentRow;
         let bounds = [&frame.start_bound, frame.end_bound.as_ref().unwrap_or(&current)];
         let (units, known) = match frame.units {

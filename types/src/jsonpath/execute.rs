@@ -13,6 +13,7 @@ use common::numeric::Numeric;
 use common::sqlstate::SqlState;
 
 use super::moments::Moment;
+use super::object_ids::ObjectIds;
 use super::{Arithmetic, Chain, Comparison, Head, Method, Path, Predicate, Step};
 use crate::error::ValueError;
 use crate::format_settings::TimeZone;
@@ -22,8 +23,8 @@ use crate::{decimal, text_input};
 /// How a path is applied.
 #[derive(Debug, Clone, Copy)]
 pub struct Options<'a> {
-    /// The document with the path's variables.
-    pub variables: &'a str,
+    /// The document with the path's variables; without one, as for the operators, all are null.
+    pub variables: Option<&'a str>,
     /// Errors of the path over this document answer NULL or nothing.
     pub silent: bool,
     /// The zone of times without one when they are compared to others; without it that is an error.
@@ -103,7 +104,8 @@ pub fn test(path: &Path, document: &str, options: Options<'_>) -> Result<Option<
 }
 
 fn variables(options: Options<'_>) -> Result<Json, ValueError> {
-    match parse_jsonb(options.variables)? {
+    let Some(text) = options.variables else { return Ok(Json::Null) };
+    match parse_jsonb(text)? {
         variables @ Json::Object(_) => Ok(variables),
         _ => Err(ValueError::Other {
             sqlstate: SqlState::INVALID_PARAMETER_VALUE,
@@ -156,6 +158,9 @@ struct Run<'a> {
     current: Option<Item<'a>>,
     /// The length of the innermost array whose subscripts are computed: what `last` counts from.
     length: usize,
+    /// Errors over the document are told to nobody: when silent, and in conditions.
+    quiet: bool,
+    ids: ObjectIds<'a>,
     time_zone: Option<TimeZone>,
 }
 
@@ -173,7 +178,17 @@ struct Levels {
 impl<'a> Run<'a> {
     fn new(path: &Path, root: &'a Json, variables: &'a Json, options: Options<'_>) -> Self {
         let time_zone = options.time_zone;
-        Self { root, variables, lax: !path.strict, forgiving: !path.strict, current: None, length: 0, time_zone }
+        Self {
+            root,
+            variables,
+            lax: !path.strict,
+            forgiving: !path.strict,
+            current: None,
+            length: 0,
+            time_zone,
+            quiet: options.silent,
+            ids: ObjectIds::new(root, variables),
+        }
     }
 
     /// Evaluates a chain; `item` is what subscripts and nested conditions stand in.
@@ -198,7 +213,7 @@ impl<'a> Run<'a> {
     }
 
     fn variable(&self, name: &str) -> Result<&'a Json, Failure> {
-        let Json::Object(members) = self.variables else { return soft(SqlState::INTERNAL_ERROR, "variables are an object") };
+        let Json::Object(members) = self.variables else { return Ok(self.variables) };
         match members.iter().find(|(key, _)| key == name) {
             Some((_, value)) => Ok(value),
             None => {
@@ -316,7 +331,11 @@ impl<'a> Run<'a> {
             let before = std::mem::replace(&mut self.forgiving, true);
             let answer = self.next(rest, item.clone(), results);
             self.forgiving = before;
-            found = answer?;
+            found = match answer {
+                // PostgreSQL goes on below, and forgets.
+                Err(Failure::Soft(_)) if self.quiet && is_container(item) => false,
+                answer => answer?,
+            };
             if found && results.is_none() {
                 return Ok(true);
             }
@@ -444,6 +463,13 @@ impl<'a> Run<'a> {
 
     /// True, false or unknown.
     fn predicate(&mut self, predicate: &Predicate, item: &Item<'a>) -> Result<Option<bool>, Failure> {
+        let before = std::mem::replace(&mut self.quiet, true);
+        let truth = self.truth(predicate, item);
+        self.quiet = before;
+        truth
+    }
+
+    fn truth(&mut self, predicate: &Predicate, item: &Item<'a>) -> Result<Option<bool>, Failure> {
         match predicate {
             Predicate::And(left, right) => Ok(match self.condition(left, item)? {
                 Some(false) => Some(false),
@@ -549,7 +575,7 @@ impl<'a> Run<'a> {
             },
             Method::Double => return self.double(rest, item, results),
             Method::KeyValue => match &**item {
-                Json::Object(members) => return self.key_values(members, rest, results),
+                Json::Object(members) => return self.key_values(item, members, rest, results),
                 _ => return refused(SqlState::SQL_JSON_OBJECT_NOT_FOUND, "an object"),
             },
         };
@@ -567,6 +593,7 @@ impl<'a> Run<'a> {
         };
         let value = value.filter(|value| value.is_finite()).and_then(|value| decimal::from_float8(value).ok());
         match (value, &**item) {
+            (Some(_), Json::Number(_)) => self.next(rest, item.clone(), results),
             (Some(value), _) => self.next(rest, Cow::Owned(number(value)), results),
             (None, Json::String(_)) => {
                 let message =
@@ -580,17 +607,19 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// The members of an object as objects. There the `id` tells objects of one document apart; PostgreSQL takes the place in its binary
-    /// form for it, which does not exist here, so that all have 0.
-    fn key_values(&mut self, members: &[(String, Json)], rest: &[Step], results: &mut Results<'_, 'a>) -> Found {
-        let mut found = false;
+    /// The members of an object as objects.
+    fn key_values(&mut self, object: &Json, members: &[(String, Json)], rest: &[Step], results: &mut Results<'_, 'a>) -> Found {
+        let (id, mut found) = (self.ids.of(object), false);
         for (key, value) in members {
             let pair = Json::Object(vec![
-                ("id".to_owned(), number(Numeric::zero())),
+                ("id".to_owned(), Json::Number(id.to_string())),
                 ("key".to_owned(), Json::String(key.clone())),
                 ("value".to_owned(), value.clone()),
             ]);
-            found |= self.next(rest, Cow::Owned(pair), results)?;
+            self.ids.enter(pair.clone());
+            let answer = self.next(rest, Cow::Owned(pair), results);
+            self.ids.leave();
+            found |= answer?;
             if found && results.is_none() {
                 return Ok(true);
             }

@@ -87,7 +87,11 @@ fn row(catalog: &CatalogState, routine: &Routine) -> Row {
         text(&*routine.name),
         oid(routine.schema),
         oid(catalog.owner(routine.oid)),
-        oid(if routine.language == "sql" { SQL_LANGUAGE } else { PLPGSQL_LANGUAGE }),
+        oid(match routine.language.as_str() {
+            "sql" => SQL_LANGUAGE,
+            "internal" => super::types::INTERNAL_LANGUAGE,
+            _ => PLPGSQL_LANGUAGE,
+        }),
         number("COST ", 100.0),
         number("ROWS ", if routine.returns_set { 1000.0 } else { 0.0 }),
         Datum::Oid(variadic),

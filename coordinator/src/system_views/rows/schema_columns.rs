@@ -61,7 +61,7 @@ fn column_row(reading: &Reading<'_>, listed: &Listed<'_>, column: &ListedColumn<
         Some(domain) => [reading.database(), reading.schema(domain.schema), text(&*domain.name)],
         None => [NULL, NULL, NULL],
     });
-    let is_made = ty.alias.is_some() || matches!(ty.scalar, Scalar::Enum(_) | Scalar::Row(_));
+    let is_made = ty.alias.is_some() || ty.scalar.is_made();
     let schema = if is_made { user_schema(reading, ty) } else { text("pg_catalog") };
     row.extend([reading.database(), schema, text(udt_name(ty))]);
     row.extend([NULL, NULL, NULL, NULL]); // scope, maximum cardinality
@@ -109,7 +109,7 @@ pub(super) fn data_type(ty: SqlType) -> String {
     match ty.scalar {
         _ if ty.is_array => "ARRAY".to_owned(),
         _ if ty.alias.is_some() => "USER-DEFINED".to_owned(),
-        Scalar::Enum(_) | Scalar::Row(_) => "USER-DEFINED".to_owned(),
+        made if made.is_made() => "USER-DEFINED".to_owned(),
         Scalar::Bpchar => "character".to_owned(),
         _ => ty.without_typmod().display_name(),
     }
@@ -119,7 +119,7 @@ pub(super) fn udt_name(ty: SqlType) -> String {
     if let Some(alias) = ty.alias {
         return format!("{}{}", if ty.is_array { "_" } else { "" }, alias.definition().name);
     }
-    if let Scalar::Enum(_) | Scalar::Row(_) = ty.scalar {
+    if ty.scalar.is_made() {
         return format!("{}{}", if ty.is_array { "_" } else { "" }, ty.scalar.internal_name());
     }
     pg_type::by_oid(ty.oid()).map_or_else(String::new, |facts| facts.name.to_owned())

@@ -6,7 +6,7 @@ use catalog::privileges::{ObjectClass, Privileges};
 use catalog::routines::{ArgumentMode, Routine, RoutineKind, RoutineType, Volatility};
 use common::datum::Datum;
 use common::ids::Oid;
-use common::types::{Scalar, SqlType};
+use common::types::SqlType;
 use common::user_types::{Domain, UserType};
 
 use super::super::definition_text;
@@ -15,15 +15,13 @@ use super::schema_relations::is_own;
 use super::{NULL, Reading, Row, text, yes_or_no};
 use crate::privileges::allowed;
 
-/// The domains, but for the types of ranges that users made, which are kept alike.
 fn all_domains<'a>(reading: &Reading<'a>) -> impl Iterator<Item = (&'a UserType, &'a Domain)> {
-    let is_domain = |domain: &Domain| !matches!(domain.base.scalar, Scalar::Range(kind) | Scalar::Multirange(kind) if kind.is_made());
-    reading.catalog.all_user_types().filter_map(|ty| Some((&**ty, ty.domain()?))).filter(move |(_, domain)| is_domain(domain))
+    reading.catalog.all_user_types().filter_map(|ty| Some((&**ty, ty.domain()?)))
 }
 
 /// Catalog, schema and name of a type.
 fn type_names(reading: &Reading<'_>, ty: SqlType) -> [Datum; 3] {
-    let is_made = ty.alias.is_some() || matches!(ty.scalar, Scalar::Enum(_) | Scalar::Row(_));
+    let is_made = ty.alias.is_some() || ty.scalar.is_made();
     let schema = if is_made { user_schema(reading, ty) } else { text("pg_catalog") };
     [reading.database(), schema, text(udt_name(ty))]
 }

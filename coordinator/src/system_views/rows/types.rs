@@ -8,6 +8,7 @@ use common::composites::{relation_of_row_type, row_type_oids};
 use common::datum::Datum;
 use common::enums::{EnumLabel, LABEL_DISTANCE};
 use common::ids::Oid;
+use common::ranges::RangeKind;
 use common::types::{Scalar, SqlType};
 use common::user_types::{UserType, UserTypeKind};
 
@@ -79,25 +80,23 @@ fn user_type_rows(reading: &Reading<'_>, ty: &UserType) -> [Row; 2] {
         own = type_row(&row);
         own[11] = oid(relation_of_row_type(ty.oid).unwrap_or_else(|| row_type_oids(ty.oid).0));
     }
+    if let UserTypeKind::Range(_) | UserTypeKind::Multirange(_) = ty.kind {
+        let like = if matches!(ty.kind, UserTypeKind::Range(_)) { Scalar::Range } else { Scalar::Multirange }(RangeKind::Num);
+        own = type_row(&list::PgType { oid: ty.oid, array: ty.array_oid, ..*list::by_oid(like.oid()).unwrap_or(&common) });
+    }
     if let Some(domain) = ty.domain() {
         let facts = base.unwrap_or(&common);
         let [_, _, output, _, send, ..] = facts.functions;
         // domain_in, domain_recv
         let functions = [0, 2597, output, 2598, send, 0, 0, facts.functions[7]];
         let row = list::PgType { oid: ty.oid, kind: "d", preferred: false, element: Oid(0), array: ty.array_oid, functions, ..*facts };
-        let of_ranges = match domain.base.scalar {
-            Scalar::Range(kind) if kind.is_made() => Some(("r", [0, 3834, 3835, 3836, 3837, 0, 0, 3916])),
-            Scalar::Multirange(kind) if kind.is_made() => Some(("m", [0, 4231, 4232, 4233, 4234, 0, 0, 4242])),
-            _ => None,
-        };
-        if let (Some((kind, functions)), None, false) = (of_ranges, domain.over, domain.base.is_array) {
-            own = type_row(&list::PgType { len: -1, by_value: false, kind, category: "R", align: "i", storage: "x", functions, ..row });
-        } else {
-            own = type_row(&row);
-            own[25] = oid(domain.base.oid());
-            own[26] = Datum::Int4(domain.base.typmod);
-            own[27] = Datum::Int4(i32::from(domain.base.is_array));
-        }
+        own = type_row(&list::PgType {
+            collation: domain.alias.and_then(|alias| alias.definition().collation).map_or(row.collation, |of| of.definition().oid),
+            ..row
+        });
+        own[25] = oid(domain.base.oid());
+        own[26] = Datum::Int4(domain.base.typmod);
+        own[27] = Datum::Int4(i32::from(domain.base.is_array));
         own[24] = Datum::Bool(domain.not_null);
         own.push(domain.default.as_deref().map_or(NULL, text)); // typdefaultbin
         let shown = |stored: &str| text(definition_text::expression(reading.system, &[], stored, Some(domain.base), false).text);
@@ -148,6 +147,8 @@ pub(super) fn dependencies(reading: &Reading<'_>) -> Vec<((&'static str, Oid), O
                 out.push((relation, ty.oid, "i"));
                 out.extend(of.definition().visible().filter_map(|(_, column)| made(column.ty)).map(|on| (relation, on, "n")));
             }
+            UserTypeKind::Range(of) => out.extend(made(of.definition().element).map(|on| (("pg_type", ty.oid), on, "n"))),
+            UserTypeKind::Multirange(of) => out.push((("pg_type", ty.oid), of.definition().range.oid, "i")),
             UserTypeKind::Enum(_) => {}
         }
     }
@@ -184,13 +185,10 @@ pub(super) fn pg_range(reading: &Reading<'_>) -> Vec<Row> {
         [range, subtype, multirange, 0, class, canonical, distance].map(Datum::Oid).to_vec()
     });
     let made = |ty: &Arc<UserType>| {
-        let domain = ty.domain().filter(|domain| domain.over.is_none() && !domain.base.is_array)?;
-        let Scalar::Range(kind) = domain.base.scalar else { return None };
-        kind.is_made().then_some(())?;
-        let subtype = SqlType::from(kind.element());
-        let collation = list::by_oid(subtype.oid()).map_or(Oid(0), |facts| facts.collation);
-        // The type of multiranges was made right behind it.
-        let multirange = Oid(ty.oid.0 + 2);
+        let UserTypeKind::Range(of) = ty.kind else { return None };
+        let (subtype, multirange) = (of.definition().element, of.definition().multirange.oid);
+        let usual = list::by_oid(subtype.without_alias().oid()).map_or(Oid(0), |facts| facts.collation);
+        let collation = of.definition().collation.map_or(usual, |collation| collation.definition().oid);
         let class = class_of("btree", None, subtype);
         Some(vec![oid(ty.oid), oid(subtype.oid()), oid(multirange), oid(collation), oid(class), NONE, NONE])
     };

@@ -1,0 +1,45 @@
+//! Small and capital letters, without a language's rules.
+
+/// Which characters are letters.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub enum Letters {
+    /// Those of Unicode, as in the database's collation.
+    #[default]
+    All,
+    /// `A` to `Z`, as in the collation `C`.
+    Ascii,
+}
+
+impl Letters {
+    /// The text in capitals.
+    pub fn to_upper(self, text: &str) -> String {
+        if text.is_ascii() { text.to_ascii_uppercase() } else { text.chars().map(|c| self.upper(c)).collect() }
+    }
+
+    /// The text in small letters.
+    pub fn to_lower(self, text: &str) -> String {
+        if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(|c| self.lower(c)).collect() }
+    }
+
+    /// Each word with a capital first; words are made of letters and digits.
+    pub fn initcap(self, text: &str) -> String {
+        let mut inside = false;
+        let changed =
+            |c: char| if std::mem::replace(&mut inside, self.knows(c) && c.is_alphanumeric()) { self.lower(c) } else { self.upper(c) };
+        text.chars().map(changed).collect()
+    }
+
+    /// A letter's capital, where that is one character.
+    pub(crate) fn upper(self, c: char) -> char {
+        let mut capitals = c.to_uppercase();
+        capitals.next().filter(|_| self.knows(c) && capitals.next().is_none()).unwrap_or(c)
+    }
+
+    pub(crate) fn lower(self, c: char) -> char {
+        c.to_lowercase().next().filter(|_| self.knows(c)).unwrap_or(c)
+    }
+
+    fn knows(self, c: char) -> bool {
+        self == Self::All || c.is_ascii()
+    }
+}
