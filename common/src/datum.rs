@@ -37,6 +37,9 @@ pub enum Datum {
 }
 
 impl Datum {
+    /// The value of the type void.
+    pub const VOID: Self = Self::Text(String::new());
+
     /// Whether this is NULL.
     pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)

@@ -310,8 +310,8 @@ impl<'a> RowReader<'a> {
             Scalar::Bytea | byte_form!() => Field::Bytea(self.take_bytes()?),
             Scalar::Record | Scalar::Row(_) => Field::Bytea(self.take_bytes()?),
             Scalar::Array(_) => Field::Array(self.take_bytes()?),
-            Scalar::Void => Field::Null,
-            Scalar::Text
+            Scalar::Void
+            | Scalar::Text
             | Scalar::Varchar
             | Scalar::Bpchar
             | Scalar::Name

@@ -26,6 +26,9 @@ pub struct AliasDefinition {
     /// The collation of its texts, if it is not the database's.
     #[serde(default)]
     pub collation: Option<Collation>,
+    /// The modifier that clients are told.
+    #[serde(default)]
+    pub typmod: Option<i32>,
 }
 
 /// An interned definition.
@@ -41,7 +44,7 @@ impl Definition for AliasDefinition {
     }
 
     fn hash_all(&self, hasher: &mut Fnv) {
-        (self.oid, self.array_oid, &self.name, &self.display_name, self.of_arrays, self.told, self.collation).hash(hasher);
+        (self.oid, self.array_oid, &self.name, &self.display_name, self.of_arrays, self.told, self.collation, self.typmod).hash(hasher);
     }
 
     fn is_same(&self, other: &Self) -> bool {

@@ -73,7 +73,7 @@ pub enum Scalar {
     Uuid,
     Jsonb,
     Jsonpath,
-    /// The result of a function that returns nothing.
+    /// The result of a function that returns nothing: an empty text.
     Void,
     /// A row of which nothing is known before it is there.
     Record,
@@ -365,7 +365,11 @@ impl SqlType {
 
     /// The modifier as the protocol and pg_attribute tell it.
     pub fn told_typmod(self) -> i32 {
-        if self.is_vector() { -1 } else { self.typmod }
+        match self.alias.map(TypeAlias::definition) {
+            Some(domain) if !self.is_array || domain.of_arrays => domain.typmod.unwrap_or(self.typmod),
+            None if !self.is_vector() => self.typmod,
+            _ => -1,
+        }
     }
 
     /// The type with a modifier.
@@ -513,8 +517,8 @@ impl SqlType {
             Scalar::Timestamptz => DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into())),
             Scalar::Interval => DataType::Interval(IntervalUnit::MonthDayNano),
             Scalar::Oid | Scalar::Xid | Scalar::Cid | object_name!() => DataType::UInt32,
-            Scalar::Void => DataType::Null,
-            Scalar::Text
+            Scalar::Void
+            | Scalar::Text
             | Scalar::Varchar
             | Scalar::Bpchar
             | Scalar::Name

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use sql::bound::OutputColumn;
 use sql::parse::ParsedStatement;
 use types::format_settings::FormatSettings;
+use types::object_names::{self, ObjectNames};
 
 use crate::coordinator::{ConnectedSession, Coordinator};
 use crate::cursors::Cursors;
@@ -495,6 +496,11 @@ impl Session {
             SqlState::IN_FAILED_SQL_TRANSACTION,
             "current transaction is aborted, commands ignored until end of transaction block",
         ))
+    }
+
+    /// What tells the names of objects, if the texts of these types may have some.
+    pub(crate) fn object_names(&self, of: &[SqlType]) -> Option<Arc<dyn ObjectNames>> {
+        of.iter().any(|ty| object_names::are_in(*ty)).then(|| Arc::new(crate::system_views::SystemContext::new(self, &self.view())) as _)
     }
 
     /// Types as the newest catalog version has them: an enum may have got labels, a row columns.

@@ -11,7 +11,7 @@ pub(crate) mod float_extremes;
 mod multiranges;
 mod ordered;
 mod rows;
-mod statistics;
+pub(crate) mod statistics;
 mod table;
 mod totals;
 mod udf;

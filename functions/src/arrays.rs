@@ -295,7 +295,9 @@ fn assign_slice(args: &Args<'_>) -> Result<Datum, ValueError> {
 /// `left op ANY (array)`, or `ALL`.
 pub fn any_all(cx: &ExprContext<'_>, left: TypedExpr, op: &str, array: TypedExpr, all: bool) -> Result<TypedExpr> {
     let op = if op == "!=" { "<>" } else { op };
-    if !ELEMENT_OPERATORS.contains(&op) {
+    // Patterns are applied here to texts as they are.
+    let is_text = |ty: SqlType| matches!(ty.scalar, Scalar::Text | Scalar::Varchar | Scalar::Name | Scalar::Unknown);
+    if !ELEMENT_OPERATORS.contains(&op) || op.contains('~') && !(is_text(left.ty) && is_text(array.ty)) {
         return Err(FunctionError::Unsupported(format!("{op} {}", if all { "ALL" } else { "ANY" })));
     }
     let array = if array.is_unknown() {

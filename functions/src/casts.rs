@@ -16,7 +16,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::Cast;
 use types::error::ValueError;
-use types::{text_input, typmod};
+use types::{object_names, text_input, typmod};
 
 use crate::collation::Derivation;
 use crate::context::{CastContext, ExprContext};
@@ -83,7 +83,7 @@ fn built_in(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastCon
     if !matches!(path, Path::Settings | Path::Catalog)
         && let Some(value) = constant(&expr.expr, from)
     {
-        let env = CastEnvironment { format: &cx.settings.format, catalog: None, explicit: context == CastContext::Explicit };
+        let env = CastEnvironment { format: &cx.settings.format, explicit: context == CastContext::Explicit };
         return Ok(constant_of(&cast_value(&value, from, to, &env).map_err(FunctionError::Computed)?, to));
     }
     Ok(match path {
@@ -151,20 +151,20 @@ fn decide(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastConte
     if to.scalar == Scalar::Unknown {
         return Ok(expr);
     }
-    if to.scalar == Scalar::Void && !matches!(&expr.expr, Expr::Literal(v, _) if v.is_null()) {
-        return Err(FunctionError::CannotCast { from: expr.ty, to });
-    }
+
     if let Some(decided) = decide_parameter(cx, &expr, to)? {
         return coerce(cx, decided, to, context);
     }
     match constant(&expr.expr, expr.ty) {
         Some(Datum::Null) => Ok(null(to)),
         Some(Datum::Text(text)) => {
-            if needs_catalog(&text, to) {
-                return Ok(by_function(expr.expr, Scalar::Text.into(), to, Path::Catalog, context));
-            }
             let bare = if to.scalar == Scalar::Interval { to } else { to.without_typmod() };
-            let value = text_input::parse(&text, bare, &cx.settings.format)?;
+            let value = match text_input::parse(&text, bare, &cx.settings.format) {
+                Err(_) if object_names::are_in(to) && to.scalar != Scalar::Record => {
+                    return Ok(by_function(expr.expr, Scalar::Text.into(), to, Path::Catalog, context));
+                }
+                read => read?,
+            };
             refuse_new_label(cx, &text, to)?;
             let explicit = context == CastContext::Explicit;
             Ok(constant_of(&typmod::apply_typmod(value, to, explicit).map_err(FunctionError::Computed)?, to))
@@ -186,14 +186,6 @@ fn refuse_new_label(cx: &ExprContext<'_>, text: &str, to: SqlType) -> Result<()>
         detail: None,
         hint: Some("New enum values must be committed before they can be used.".to_owned()),
     }))
-}
-
-fn needs_catalog(text: &str, to: SqlType) -> bool {
-    paths::is_registered(to.scalar)
-        && !to.is_array
-        && text != "-"
-        && text.parse::<u32>().is_err()
-        && !(to.scalar == Scalar::Regtype && text_input::type_by_name(text).is_some())
 }
 
 /// Casts as an assignment to a column does.

@@ -25,6 +25,10 @@ pub fn common_type(cx: &ExprContext<'_>, exprs: &[TypedExpr], what: &str) -> Res
     if exprs.iter().all(|e| e.ty == first) {
         return Ok(if exprs.iter().all(|e| e.ty.alias == first.alias) { first } else { first.without_alias() });
     }
+    // An array of a domain is no domain.
+    if first.is_array && !first.is_domain_over_arrays() && known.clone().all(|ty| ty == first && ty.alias == first.alias) {
+        return Ok(first.without_typmod());
+    }
     let mut common = first.without_typmod().without_alias();
     for ty in known {
         let ty = ty.without_typmod().without_alias();

@@ -241,12 +241,7 @@ pub fn settings_of(config: &ConfigOptions) -> &SessionSettings {
 
 /// What functions may ask the catalog. The coordinator answers, from the state that the statement sees.
 #[async_trait]
-pub trait CatalogLookup: Any + std::fmt::Debug + Send + Sync {
-    /// The object that a text names, for casts to reg* types (`Scalar::Regclass`, `Regtype`, `Regnamespace`, `Regrole`, `Regproc`);
-    /// `Ok(None)` when there is none.
-    fn object_by_name(&self, kind: Scalar, name: &str) -> Result<Option<u32>, Report>;
-    /// How a reg* value prints; `None` when there is no such object.
-    fn object_name(&self, kind: Scalar, oid: u32) -> Option<String>;
+pub trait CatalogLookup: types::object_names::ObjectNames + Any + std::fmt::Debug + Send + Sync {
     /// Whether a bare name finds this relation, as `pg_table_is_visible` answers.
     fn is_visible(&self, kind: Scalar, oid: u32) -> Option<bool>;
     /// Any other function that reads the catalog, by name: `pg_get_indexdef`, `pg_relation_size`, …

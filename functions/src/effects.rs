@@ -1,7 +1,7 @@
 //! What computing an expression or a plan may do besides giving values: fail, answer something else each time, run subqueries.
 
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::logical_expr::{Expr, LogicalPlan, Subquery};
+use datafusion::logical_expr::{Expr, LogicalPlan, ScalarUDF, Subquery};
 
 use crate::lifted::LiftedFunction;
 
@@ -23,6 +23,11 @@ pub fn needs_guard(expr: &Expr) -> bool {
 /// The operand for a CASE of these conditions. DataFusion tries those of a CASE without one while it plans, so volatile ones are compared with TRUE.
 pub fn case_operand<'a>(conditions: impl IntoIterator<Item = &'a Expr>) -> Option<Box<Expr>> {
     conditions.into_iter().any(Expr::is_volatile).then(|| Box::new(datafusion::logical_expr::lit(true)))
+}
+
+/// Whether a function may write or read the names of objects, which a coordinator alone knows.
+pub fn names_objects(function: &ScalarUDF) -> bool {
+    function.inner().downcast_ref::<LiftedFunction>().is_some_and(LiftedFunction::names_objects)
 }
 
 /// The subquery that an expression is.

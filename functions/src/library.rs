@@ -1,5 +1,6 @@
 //! The library of functions and of operators on other things than numbers, by subject.
 
+mod aggregate_steps;
 mod arrays;
 mod bit_strings;
 mod bytea;
@@ -69,6 +70,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
         money::definitions(),
         transaction_ids::definitions(),
         wire_forms::definitions(),
+        aggregate_steps::definitions(),
         patterns::definitions(),
         arrays::definitions(),
         catalog_information::definitions(),

@@ -29,6 +29,7 @@ use crate::context::settings_of;
 use crate::definition::{Args, Body, Call, Definition, WaitFn};
 use crate::error::{internal, raise, raise_row};
 use types::error::ValueError;
+use types::object_names;
 
 /// A definition with the SQL types of its arguments and result.
 #[derive(Debug)]
@@ -109,6 +110,11 @@ impl LiftedFunction {
         Some((values, types))
     }
 
+    /// What a body has answered; one that has nothing to answer says NULL.
+    fn or_void(&self, answer: Datum) -> Datum {
+        if self.result.scalar == common::types::Scalar::Void { Datum::VOID } else { answer }
+    }
+
     /// One row's result.
     fn row(&self, body: crate::definition::RowFn, values: &[Datum], call: &Call<'_>) -> Result<Datum, ValueError> {
         if !self.spreads {
@@ -180,6 +186,12 @@ impl LiftedFunction {
         self.definition.name == name
     }
 
+    /// Whether it may write or read the names of objects.
+    pub(crate) fn names_objects(&self) -> bool {
+        self.definition.volatility != datafusion::logical_expr::Volatility::Immutable
+            && self.arg_types.iter().chain([&self.result]).any(|ty| object_names::are_in(*ty))
+    }
+
     /// Whether this makes keys for comparisons.
     pub(crate) fn is_key(&self) -> bool {
         self.definition.hidden && self.definition.name.ends_with("_key") && !self.is("text_of_key")
@@ -216,7 +228,7 @@ impl LiftedFunction {
                 results.push(Datum::Null);
                 continue;
             }
-            results.push(self.row(body, &values, call).map_err(raise)?);
+            results.push(self.or_void(self.row(body, &values, call).map_err(raise)?));
         }
         let array: Arc<dyn Array> = match self.row_of_set() {
             Some(row) => Arc::new(lists_from(row, &results).map_err(raise_row)?),
@@ -262,9 +274,10 @@ impl ScalarUDFImpl for LiftedFunction {
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
         let call = self.call(&args.config_options);
+        let names = || self.names_objects().then(|| crate::context::catalog_of(call.config)).flatten().map(|catalog| catalog as _);
         match self.definition.body {
-            Body::Row(body) => self.lift(body, &call, &args),
-            Body::Columns(body, _) => body(&call, &args),
+            Body::Row(body) => object_names::with(names(), || self.lift(body, &call, &args)),
+            Body::Columns(body, _) => object_names::with(names(), || body(&call, &args)),
             Body::Routine { oid, returns_set } => self.run_routine(oid, returns_set, &args),
             Body::Build(_) => Err(internal(format!("{} is a rule, not a function", self.name))),
             Body::Wait(_) | Body::Ask => Err(internal(format!("{} waits, and cannot be computed at once", self.name))),
@@ -284,7 +297,7 @@ impl AsyncScalarUDFImpl for LiftedFunction {
             let pause = self.pause(body, &args, row)?;
             tokio::time::sleep(pause).await;
         }
-        Ok(ColumnarValue::Array(new_null_array(args.return_field.data_type(), args.number_rows)))
+        Ok(ColumnarValue::Array(array_from(self.result, &vec![Datum::VOID; args.number_rows]).map_err(raise_row)?))
     }
 }
 
@@ -303,7 +316,7 @@ impl LiftedFunction {
                 return Err(raise(crate::definition::from_report(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message))));
             };
             let answer = catalog.ask(&self.definition.name, &values).await;
-            results.push(answer.map_err(|report| raise(crate::definition::from_report(report)))?);
+            results.push(self.or_void(answer.map_err(|report| raise(crate::definition::from_report(report)))?));
         }
         Ok(ColumnarValue::Array(array_from(self.result, &results).map_err(raise_row)?))
     }

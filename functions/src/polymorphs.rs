@@ -43,7 +43,9 @@ impl Polymorphs {
             .without_typmod();
             family.element = Some(match family.element {
                 None => element,
-                Some(before) if arg.is_compatible() => common_types::of_two(before, element)?,
+                Some(before) if arg.is_compatible() && (before != element || before.alias != element.alias) => {
+                    common_types::of_two(before.without_alias(), element.without_alias())?
+                }
                 Some(before) => (before == element).then_some(before)?,
             });
         }

@@ -5,8 +5,7 @@ use datafusion::logical_expr::Expr;
 
 pub use crate::aggregates::{AggregateCall, SortKey, aggregate, is_aggregate, takes as aggregate_takes};
 pub use crate::arrays::{Subscript, any_all, array_constructor, assign_subscript, in_list, subscript};
-pub use crate::casts::paths::is_registered;
-pub use crate::casts::values::{object_by_name, object_text};
+
 pub use crate::casts::{assignment_cast, cast};
 pub use crate::common_types::{CASE_WITH_ELSE, common_type, to_boolean, unify};
 pub use crate::domains::in_domain;
@@ -89,6 +88,14 @@ fn negative_constant(operand: &TypedExpr) -> Option<TypedExpr> {
 pub fn call(cx: &ExprContext<'_>, name: &str, args: Vec<TypedExpr>, variadic: bool) -> Result<TypedExpr> {
     if let Some(special) = conditional::special(cx, name, &args).filter(|_| !variadic) {
         return special;
+    }
+    // The precision of the present time is its type's.
+    if let ("current_time" | "current_timestamp" | "localtime" | "localtimestamp", [digits]) = (name, args.as_slice())
+        && let Some(common::datum::Datum::Int4(digits)) = constant(&digits.expr, digits.ty)
+    {
+        let now = call(cx, name, Vec::new(), false)?;
+        let rounded = SqlType::with_typmod(now.ty.scalar, digits.min(6));
+        return coerce(cx, now, rounded, CastContext::Explicit);
     }
     if variadic {
         return call_variadic(cx, name, args);
@@ -177,6 +184,15 @@ pub fn function_exists(name: &str) -> bool {
 /// Whether one of the server's own functions takes values of these types, and just these; `None`: none does.
 pub fn function_takes(cx: &ExprContext<'_>, name: &str, types: &[SqlType]) -> Option<bool> {
     crate::resolution::takes(cx.casts(), registry::named(name), types)
+}
+
+/// Whether PostgreSQL has a function of that name which is not here.
+pub fn is_missing_function(name: &str) -> bool {
+    include_str!("missing_functions.txt")
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .flat_map(str::split_whitespace)
+        .any(|known| known == name)
 }
 
 /// Whether any operator has that symbol.

@@ -236,15 +236,16 @@ fn needs_coordinator(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
 
 /// The same of one step of an expression.
 pub(crate) fn is_bound_to_coordinator(part: &Arc<dyn PhysicalExpr>) -> bool {
-    let name = part.downcast_ref::<ScalarFunctionExpr>().map(|call| call.fun().name());
-    part.downcast_ref::<ScalarSubqueryExpr>().is_some() || name.is_some_and(|name| reads_session(name) || !codec::knows_scalar(name))
+    let stays = |call: &ScalarFunctionExpr| {
+        reads_session(call.fun().name()) || functions::effects::names_objects(call.fun()) || !codec::knows_scalar(call.fun().name())
+    };
+    part.downcast_ref::<ScalarSubqueryExpr>().is_some() || part.downcast_ref().is_some_and(stays)
 }
 
 /// Functions that ask the catalog or the session.
 fn reads_session(name: &str) -> bool {
     [
         "pg_",
-        "reg",
         "has_",
         "obj_description",
         "col_description",

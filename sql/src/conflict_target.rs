@@ -8,6 +8,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::parse::{is_keyword, parse_expression};
+use crate::token_cursor::written;
 
 /// Begins the name that carries texts; no user can write it.
 const MARK: char = '\u{1}';
@@ -25,12 +26,17 @@ pub(crate) struct Inferred {
 /// Rewrites the tokens of a statement that has such a target.
 pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     let significant: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
-    let found = significant.windows(3).position(|three| {
+    let found = significant.windows(3).filter(|three| {
         is_keyword(&tokens[three[0]], Keyword::ON)
             && is_keyword(&tokens[three[1]], Keyword::CONFLICT)
             && tokens[three[2]].token == Token::LParen
     });
-    let Some(open) = found.map(|at| significant[at + 2]) else { return };
+    let brackets: Vec<usize> = found.map(|three| three[2]).collect();
+    brackets.into_iter().rev().for_each(|open| carry_in_name(tokens, open));
+}
+
+/// Rewrites the target whose bracket opens at a place.
+fn carry_in_name(tokens: &mut Vec<TokenWithSpan>, open: usize) {
     let Some(close) = closing(tokens, open) else { return };
     let end = (close + 1..tokens.len()).find(|at| is_keyword(&tokens[*at], Keyword::DO)).unwrap_or(tokens.len());
     let behind = tokens[close + 1..end].iter().find(|t| !matches!(t.token, Token::Whitespace(_)));
@@ -49,7 +55,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     if has_condition {
         text.push(CONDITION);
         let at = (close + 1..end).find(|at| is_keyword(&tokens[*at], Keyword::WHERE)).unwrap_or(close);
-        text.extend(tokens[at + 1..end].iter().map(|t| t.token.to_string()));
+        text.extend(tokens[at + 1..end].iter().map(written));
     }
     let span = tokens[open].span;
     let blank = Token::Whitespace(sqlparser::tokenizer::Whitespace::Space);
@@ -75,7 +81,7 @@ fn elements(list: &[TokenWithSpan]) -> String {
         let begun = text.rsplit(ELEMENT).next().is_some_and(|element| !element.trim().trim_start_matches(MARK).is_empty());
         ended |= depth == 0 && begun && matches!(token.token, Token::Word(_)) && text.ends_with([' ', '\n', '\t']);
         if !ended {
-            text.push_str(&token.token.to_string());
+            text.push_str(&written(token));
         }
     }
     text

@@ -220,7 +220,7 @@ impl Dialect for PartitaDialect {
             Token::Word(word)
                 if word.quote_style.is_some()
                     || word.keyword == Keyword::NoKeyword
-                    || is_type_keyword(word.keyword)
+                    || keywords::class_of(&word.value).0 == "U" && !operator_syntax::is_ahead(parser)
                     || parser.peek_nth_token_ref(1).token == Token::Period =>
             {
                 return typed_literal(parser);
@@ -317,37 +317,28 @@ fn interval_of_precision(parser: &mut Parser<'_>) -> Option<Result<Expr, ParserE
     Some(value.map(|expr| Expr::Cast { kind: CastKind::Cast, expr, data_type, format: None }))
 }
 
-/// Keywords of the parser's that PostgreSQL takes for names of types like others.
-fn is_type_keyword(keyword: Keyword) -> bool {
-    matches!(
-        keyword,
-        Keyword::NAME
-            | Keyword::UUID
-            | Keyword::BYTEA
-            | Keyword::TEXT
-            | Keyword::REGCLASS
-            | Keyword::INT8
-            | Keyword::INT4
-            | Keyword::INT2
-            | Keyword::FLOAT4
-            | Keyword::FLOAT8
-            | Keyword::BOOL
-            | Keyword::JSONB
-            | Keyword::VARBIT
-    )
-}
-
-/// `inet '10.0.0.1'`, `my_schema.my_type '…'`: a name of a type and a string.
+/// `inet '10.0.0.1'`, `my_schema.my_type '…'`, `bpchar(3) '…'`: a name of a type and a string.
 fn typed_literal(parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
     let token = |n: usize| &parser.peek_nth_token_ref(n).token;
     let qualified = *token(1) == Token::Period && matches!(token(2), Token::Word(_));
-    let literal = if qualified { 3 } else { 1 };
+    let (mut literal, mut modifiers) = (if qualified { 3 } else { 1 }, Vec::new());
+    while let Token::Number(digits, _) = token(literal + 1)
+        && modifiers.len() < 2
+        && *token(literal) == if modifiers.is_empty() { Token::LParen } else { Token::Comma }
+    {
+        modifiers.push(digits.clone());
+        literal += 2;
+    }
+    if !modifiers.is_empty() {
+        literal += (*token(literal) == Token::RParen).then_some(1)?;
+    }
     if !matches!(token(literal), Token::SingleQuotedString(_) | Token::EscapedStringLiteral(_) | Token::DollarQuotedString(_)) {
         return None;
     }
     let typed = parser.parse_object_name(false).and_then(|name| {
+        while !modifiers.is_empty() && !matches!(parser.next_token().token, Token::RParen | Token::EOF) {}
         let value = parser.parse_value()?;
-        Ok(Expr::TypedString(TypedString { data_type: DataType::Custom(name, Vec::new()), value, uses_odbc_syntax: false }))
+        Ok(Expr::TypedString(TypedString { data_type: DataType::Custom(name, modifiers), value, uses_odbc_syntax: false }))
     });
     Some(typed)
 }

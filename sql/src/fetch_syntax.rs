@@ -8,7 +8,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::parse::{is_keyword, parse_expression};
-use crate::token_cursor::significant;
+use crate::token_cursor::{significant, written};
 
 /// Begins the literal.
 const MARK: char = '\u{1}';
@@ -32,7 +32,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
             depth == 0
         });
         let Some(close) = close else { return };
-        let text: String = tokens[three[2]..=close].iter().map(|token| token.token.to_string()).collect();
+        let text: String = tokens[three[2]..=close].iter().map(written).collect();
         let span = open.span;
         tokens.splice(three[2]..=close, [TokenWithSpan { token: Token::SingleQuotedString(format!("{MARK}{text}")), span }]);
     }

@@ -43,8 +43,8 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
             name += 1;
             // ONLY (t) is the same.
             let bracketed = significant.get(name).is_some_and(|at| tokens[*at].token == Token::LParen);
-            if bracketed && significant.get(name + 2).is_some_and(|at| tokens[*at].token == Token::RParen) {
-                edits.extend([(significant[name], Edit::Remove), (significant[name + 2], Edit::Remove)]);
+            if bracketed && let Some(close) = significant[name..].iter().find(|at| tokens[**at].token == Token::RParen) {
+                edits.extend([(significant[name], Edit::Remove), (*close, Edit::Remove)]);
                 name += 1;
             }
             if !is_known {
@@ -155,7 +155,9 @@ fn opened(tokens: &[TokenWithSpan], significant: &[usize], place: usize, around:
     // Brackets around joined tables; behind a word they hold arguments or columns.
     let before = place.checked_sub(1).map(|before| &tokens[significant[before]]);
     let joins = before.is_some_and(|before| {
-        matches!(before.token, Token::Comma | Token::LParen) || [Keyword::FROM, Keyword::JOIN].iter().any(|word| is_keyword(before, *word))
+        matches!(before.token, Token::Comma | Token::LParen)
+            || [Keyword::FROM, Keyword::JOIN].iter().any(|word| is_keyword(before, *word))
+            || around.has_using && is_keyword(before, Keyword::USING)
     });
     let is_list = around.in_list && joins;
     Level { is_query: is_list, in_list: is_list, has_using: false }

@@ -120,7 +120,7 @@ pub(crate) fn overriding(tokens: &mut Vec<TokenWithSpan>) {
                 // Behind a table without columns or another name, the parser would take the clause for a name.
                 let before: Vec<&Token> = places[..at].iter().rev().take(2).map(|at| &tokens[*at].token).collect();
                 if let [table @ Token::Word(_), other] = before[..]
-                    && *other != Token::make_keyword("AS")
+                    && !matches!(other, Token::Word(word) if word.keyword == Keyword::AS)
                 {
                     clause.splice(0..0, [Token::make_keyword("AS"), table.clone()]);
                 }

@@ -20,9 +20,12 @@ pub(crate) fn free_names(tokens: &mut [TokenWithSpan]) {
         let token = |place: usize| places.get(place).map_or(&Token::EOF, |at| &tokens[*at].token);
         let keyword = |token: &Token| if let Token::Word(word) = token { word.keyword } else { K::NoKeyword };
         let (before, next) = (token(place.wrapping_sub(1)), token(place + 1));
+        let ends_item = matches!(next, Token::EOF | Token::SemiColon | Token::Comma | Token::RParen) || keyword(next) == K::FROM;
         let is_name = match keyword(token(place)) {
             K::NoKeyword => false,
             _ if *before == Token::Period => true,
+            _ if (keyword(token(place.wrapping_sub(2))), keyword(before)) == (K::INSERT, K::INTO) => true,
+            K::REPLACE => keyword(before) == K::UPDATE,
             // Of other databases.
             K::TOP | K::DIV | K::GLOB | K::MEMBER | K::MINUS | K::REGEXP | K::RLIKE | K::XOR | K::UNSIGNED | K::SIGNED => true,
             K::PIVOT | K::UNPIVOT | K::TRY_CAST | K::SAFE_CAST | K::TRY_CONVERT => true,
@@ -33,6 +36,8 @@ pub(crate) fn free_names(tokens: &mut [TokenWithSpan]) {
             K::TABLE | K::SELECT if keyword(before) == K::AS => {
                 matches!(next, Token::EOF | Token::Comma | Token::RParen) || keyword(token(place)) == K::TABLE && keyword(next) == K::FROM
             }
+            K::AND | K::OR | K::IS | K::IN | K::BETWEEN | K::LIKE | K::ILIKE | K::SIMILAR | K::COLLATE => ends_item,
+            K::TABLE | K::SELECT => ends_item && matches!(before, Token::Number(..) | Token::SingleQuotedString(_)),
             _ => false,
         };
         if let (true, Token::Word(word)) = (is_name, &mut tokens[at].token) {

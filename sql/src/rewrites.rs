@@ -198,7 +198,10 @@ fn table_commands(tokens: &mut Vec<TokenWithSpan>) {
     let first = tokens.iter().find(|t| !is_blank(t)).map(|t| keyword(&t.token));
     let is_query =
         matches!(first, Some(Keyword::TABLE | Keyword::SELECT | Keyword::WITH | Keyword::VALUES | Keyword::INSERT | Keyword::MERGE));
-    let holds_query = matches!(first, Some(Keyword::EXPLAIN | Keyword::CREATE | Keyword::COPY | Keyword::PREPARE | Keyword::DECLARE));
+    let holds_query = matches!(
+        first,
+        Some(Keyword::EXPLAIN | Keyword::CREATE | Keyword::COPY | Keyword::PREPARE | Keyword::DECLARE | Keyword::UPDATE | Keyword::DELETE)
+    );
     if !is_query && !holds_query {
         return;
     }
@@ -337,8 +340,12 @@ fn row_stars(tokens: &mut [TokenWithSpan]) {
     let significant: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
     for start in 0..significant.len().saturating_sub(2) {
         let token = |n: usize| &tokens[significant[n]].token;
-        if !matches!(token(start), Token::RParen | Token::RBracket) || *token(start + 1) != Token::Period || *token(start + 2) != Token::Mul
-        {
+        if *token(start + 1) != Token::Period || *token(start + 2) != Token::Mul {
+            continue;
+        }
+        // Back over the names of columns.
+        let root = (0..=start).rev().step_by(2).find(|at| *at == 0 || *token(at - 1) != Token::Period).unwrap_or(0);
+        if !matches!(token(root), Token::RParen | Token::RBracket) {
             continue;
         }
         let names_item = start >= 2 && *token(start - 2) == Token::LParen && matches!(token(start - 1), Token::Word(_));

@@ -18,6 +18,13 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> {
             Words::from(tokens, at).replace(0, 0, typed);
         }
         if let Token::Word(word) = &tokens[at].token
+            && word.value.get(..3).is_some_and(|begins| begins.eq_ignore_ascii_case("xml"))
+            && types::keywords::class_of(&word.value).0 == "C"
+            && Words::from(tokens, at).token(1) == Some(&Token::LParen)
+        {
+            return Err(Report::unsupported("XML"));
+        }
+        if let Token::Word(word) = &tokens[at].token
             && word.quote_style.is_none()
             && let Some(rewrite) = rewrite_of(&word.value)
         {
@@ -64,6 +71,10 @@ impl<'a> Words<'a> {
 
     fn token(&self, at: usize) -> Option<&Token> {
         self.places.get(at).map(|place| &self.tokens[*place].token)
+    }
+
+    fn before(&self) -> Option<&Token> {
+        self.tokens[..*self.places.first()?].iter().map(|token| &token.token).rfind(|token| !matches!(token, Token::Whitespace(_)))
     }
 
     fn is(&self, at: usize, word: &str) -> bool {
@@ -207,7 +218,9 @@ fn national_characters(words: &mut Words<'_>) {
     if words.is(0, "national") && (words.is(1, "character") || words.is(1, "char") || words.is(1, "varchar")) {
         words.replace(0, 0, []);
     } else if words.is(0, "nchar")
-        && (words.is(1, "varying") || matches!(words.token(1), Some(Token::LParen | Token::SingleQuotedString(_))))
+        && (words.is(1, "varying")
+            || words.before() == Some(&Token::DoubleColon)
+            || matches!(words.token(1), Some(Token::LParen | Token::SingleQuotedString(_))))
     {
         words.replace(0, 0, [keyword("CHARACTER")]);
     }
@@ -222,7 +235,7 @@ fn collation_for(words: &mut Words<'_>) {
 
 /// `TREAT(x AS t)` is a cast.
 fn treat(words: &mut Words<'_>) {
-    if words.token(1) == Some(&Token::LParen) {
+    if words.token(1) == Some(&Token::LParen) && !["into", "table", "references"].iter().any(|word| is_word(words.before(), word)) {
         words.replace(0, 0, [keyword("CAST")]);
     }
 }
@@ -250,6 +263,16 @@ fn length_first(words: &mut Words<'_>) {
 
 /// `FETCH FIRST (n) ROWS ONLY` is `LIMIT (n)`.
 fn computed_fetch(words: &mut Words<'_>) {
+    // A number with a sign, or a variable.
+    let length = if matches!(words.token(2), Some(Token::Plus | Token::Minus)) {
+        2
+    } else {
+        usize::from(matches!(words.token(2), Some(Token::Word(_))))
+    };
+    if length > 0 && (words.is(2 + length, "row") || words.is(2 + length, "rows")) {
+        let count: Vec<Token> = (2..2 + length).filter_map(|at| words.token(at).cloned()).collect();
+        return words.replace(2, 1 + length, [Token::LParen].into_iter().chain(count).chain([Token::RParen]));
+    }
     if !(words.is(1, "first") || words.is(1, "next")) || words.token(2) != Some(&Token::LParen) {
         return;
     }

@@ -10,6 +10,15 @@ pub(crate) fn significant(tokens: &[TokenWithSpan]) -> impl Iterator<Item = (usi
     tokens.iter().enumerate().filter(|(_, t)| !matches!(t.token, Token::Whitespace(_)))
 }
 
+/// A text that is read as that token again.
+pub(crate) fn written(token: &TokenWithSpan) -> String {
+    match &token.token {
+        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => types::quoting::quote_literal(text),
+        Token::Word(word) if word.quote_style.is_some() => format!("\"{}\"", word.value.replace('"', "\"\"")),
+        other => other.to_string(),
+    }
+}
+
 /// A place among a statement's tokens.
 pub(crate) struct Cursor<'a> {
     pub(crate) tokens: &'a [TokenWithSpan],

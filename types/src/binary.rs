@@ -306,7 +306,7 @@ fn read_scalar(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> 
         Scalar::Enum(ty) => text_input::parse_enum(read_text(input.all())?, ty)?,
         Scalar::Array(_) => parse(input.all(), ty.element())?,
         Scalar::Row(ty) if !ty.definition().is_anonymous() => record_text::read_binary(input.all(), ty.definition())?,
-        Scalar::Void => Datum::Null,
+        Scalar::Void => Datum::VOID,
         Scalar::Record | Scalar::Row(_) => {
             return Err(ValueError::new(SqlState::FEATURE_NOT_SUPPORTED, "input of anonymous composite types is not implemented"));
         }

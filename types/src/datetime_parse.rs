@@ -31,6 +31,8 @@ const MERIDIEM: u32 = 1 << 10;
 const ERA: u32 = 1 << 11;
 const WEEKDAY: u32 = 1 << 12;
 const DAY_OF_YEAR: u32 = 1 << 13;
+/// `epoch` or an infinity, beside which other fields count for nothing.
+const SPECIAL: u32 = 1 << 14;
 const ALL_SECONDS: u32 = SECONDS | FRACTION;
 const DATE: u32 = YEAR | MONTH | DAY_OF_MONTH;
 const TIME: u32 = HOURS | MINUTES | ALL_SECONDS;
@@ -496,7 +498,7 @@ impl<'a> Decoder<'a> {
             return Err(FieldError::BadFormat);
         }
         self.outcome = outcome;
-        Ok(DATE | TIME | ZONE)
+        Ok(SPECIAL)
     }
 
     fn relative(&mut self, meaning: Keyword) -> u32 {

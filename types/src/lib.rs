@@ -60,6 +60,7 @@ pub mod macaddr8;
 pub mod money;
 pub mod multirange;
 pub mod network;
+pub mod object_names;
 pub mod order;
 pub mod overlap;
 pub mod posix_zone;

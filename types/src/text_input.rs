@@ -61,7 +61,7 @@ fn parse_scalar(text: &str, ty: SqlType, settings: &FormatSettings) -> Result<Da
         Scalar::Jsonb => Datum::Text(json_parse::to_jsonb(text)?),
         Scalar::Jsonpath => Datum::Text(Path::parse(text)?.to_string()),
         Scalar::Oid => Datum::Oid(parse_oid(text)?),
-        object_name!() => Datum::Oid(parse_reg(text, ty.scalar)?),
+        object_name!() => Datum::Oid(crate::object_names::parse(text, ty.scalar)?),
         Scalar::Bit | Scalar::Varbit => Datum::Text(bits::parse(text)?),
         Scalar::Money => Datum::Int8(money::parse(text)?),
         Scalar::Xid | Scalar::Cid => Datum::Oid(transaction_ids::parse_short(text)),
@@ -69,7 +69,7 @@ fn parse_scalar(text: &str, ty: SqlType, settings: &FormatSettings) -> Result<Da
         Scalar::Enum(ty) => parse_enum(text, ty)?,
         Scalar::Array(_) => parse(text, ty.element(), settings)?,
         Scalar::Row(of) if !of.definition().is_anonymous() => byte_forms::parse(text, ty.scalar, settings)?.unwrap_or(Datum::Null),
-        Scalar::Void => Datum::Null,
+        Scalar::Void => Datum::VOID,
         Scalar::Record | Scalar::Row(_) => {
             return Err(ValueError::new(SqlState::FEATURE_NOT_SUPPORTED, "input of anonymous composite types is not implemented"));
         }
@@ -117,38 +117,13 @@ pub fn parse_integer<T: TryFrom<i64>>(text: &str, type_name: &str) -> Result<T, 
     })
 }
 
-fn parse_oid(text: &str) -> Result<u32, ValueError> {
-    let value: i64 = parse_integer(text, "oid")?;
+pub(crate) fn parse_oid(text: &str) -> Result<u32, ValueError> {
+    let value = trim(text).parse().map(u64::cast_signed).or_else(|_| parse_integer(text, "oid"))?;
     // A negative number means the same bits, as in C.
     u32::try_from(value)
         .ok()
         .or_else(|| i32::try_from(value).ok().map(i32::cast_unsigned))
         .ok_or_else(|| ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("value \"{text}\" is out of range for type oid")))
-}
-
-/// What the catalog must resolve is refused with the words for a name that does not exist; types are known here.
-fn parse_reg(text: &str, scalar: Scalar) -> Result<u32, ValueError> {
-    if text == "-" {
-        return Ok(0);
-    }
-    if !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) {
-        return parse_oid(text);
-    }
-    let (sqlstate, kind) = match scalar {
-        Scalar::Regclass => (SqlState::UNDEFINED_TABLE, "relation"),
-        Scalar::Regproc | Scalar::Regprocedure => (SqlState::UNDEFINED_FUNCTION, "function"),
-        Scalar::Regoper | Scalar::Regoperator => (SqlState::UNDEFINED_FUNCTION, "operator"),
-        Scalar::Regnamespace => (SqlState::INVALID_SCHEMA_NAME, "schema"),
-        Scalar::Regrole => (SqlState::UNDEFINED_OBJECT, "role"),
-        Scalar::Regcollation => (SqlState::UNDEFINED_OBJECT, "collation"),
-        _ => {
-            if let Some(ty) = type_by_name(text) {
-                return Ok(ty.oid().0);
-            }
-            (SqlState::UNDEFINED_OBJECT, "type")
-        }
-    };
-    Err(ValueError::new(sqlstate, format!("{kind} \"{text}\" does not exist")))
 }
 
 /// The type that a plain name (either pg_type's or SQL's, with `[]` for the array) stands for, without a modifier.

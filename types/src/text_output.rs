@@ -271,13 +271,9 @@ fn write_uuid(uuid: &[u8; 16], out: &mut Vec<u8>) {
     }
 }
 
-/// An identifier. Names of tables, functions and roles are the catalog's; a type's name is known here.
 fn write_oid(oid: u32, ty: SqlType, out: &mut Vec<u8>) {
-    if oid == 0 && !matches!(ty.scalar, Scalar::Oid | Scalar::Xid | Scalar::Cid) {
-        return out.push(b'-');
-    }
-    match SqlType::from_oid(common::ids::Oid(oid)) {
-        Some(named) if ty.scalar == Scalar::Regtype => out.extend_from_slice(named.plain_name().as_bytes()),
+    match ty.scalar {
+        common::object_name!() => out.extend_from_slice(crate::object_names::text(oid, ty.scalar).as_bytes()),
         _ => put_integer(oid, out),
     }
 }

@@ -54,8 +54,9 @@ pub(crate) fn write_long(bytes: &[u8], out: &mut Vec<u8>) {
 /// `(block,place)`.
 pub(crate) fn parse_place(text: &str) -> Result<Vec<u8>, ValueError> {
     let read = || {
-        let (block, rest) = leading_number(text.split_once('(')?.1, false)?;
-        let (place, rest) = leading_number(rest.strip_prefix(',')?, false)?;
+        let number = |text| leading_number(text, false).unwrap_or((0, text));
+        let (block, rest) = number(text.split_once('(')?.1);
+        let (place, rest) = number(rest.strip_prefix(',')?);
         let short = block as u32;
         let is_block = block == u64::from(short) || block == i64::from(short.cast_signed()).cast_unsigned();
         let place = u16::try_from(place).ok().filter(|_| is_block && rest.starts_with(')'))?;

@@ -49,6 +49,7 @@ pub(super) async fn create(session: &mut Session, name: &ObjectName, column: &Co
             display_name: display_name(&schema, &name),
             of_arrays: named.ty.is_array,
             told: named.ty.told_oid(),
+            typmod: Some(named.ty.told_typmod()),
         });
         let mut domain = Domain { base: named.ty, over, default: None, not_null: false, checks: Vec::new(), alias: Some(alias) };
         let says = |wanted: &ColumnOption| column.options.iter().any(|option| option.option == *wanted);

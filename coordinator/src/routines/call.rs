@@ -403,7 +403,7 @@ impl Interpreter<'_> {
         }
         match self.returned.take() {
             Some(value) => Ok(value),
-            None if self.result.scalar == Scalar::Void => Ok(Datum::Null),
+            None if self.result.scalar == Scalar::Void => Ok(Datum::VOID),
             None => {
                 let message = "control reached end of function without RETURN";
                 let mut error = Report::new(SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message);

@@ -6,7 +6,7 @@ use common::sqlstate::SqlState;
 use common::types::Scalar;
 use plpgsql::conditions;
 use plpgsql::tree::{Fragment, Level, Raise, RaiseOption, Raised};
-use types::text_output;
+use types::{object_names, text_output};
 
 use super::interpreter::Interpreter;
 
@@ -98,7 +98,9 @@ impl Interpreter<'_> {
             } else if let Some(argument) = arguments.next() {
                 match self.evaluate(argument, None).await? {
                     (Datum::Null, _) => out.push_str("<NULL>"),
-                    (value, ty) => out.push_str(&text_output::to_text(&value, ty, self.session.settings.format())),
+                    (value, ty) => out.push_str(&object_names::with(self.session.object_names(&[ty]), || {
+                        text_output::to_text(&value, ty, self.session.settings.format())
+                    })),
                 }
             }
         }

@@ -110,6 +110,7 @@ fn other_object(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Opt
         "pg_get_statisticsobjdef_columns" => about_statistics(rows::statistics::columns),
         "pg_get_partkeydef" => of_table(&|table| definition_text::partition_key(table)),
         "pg_get_partition_constraintdef" => of_table(&|table| partition_constraint::definition(system, table)),
+        "pg_identify_object_as_address" => identities::identify_as_address(system, args),
         "pg_identify_object" => identities::identify(system, args),
         "pg_get_object_address" => identities::address(system, args),
         "inet_client_addr" | "inet_client_port" | "inet_server_addr" | "inet_server_port" => {

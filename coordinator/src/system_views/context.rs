@@ -19,6 +19,7 @@ use functions::context::{CatalogLookup, SessionSettings};
 use query::context::StatementContext;
 use rpc::coordinator_api::{SessionEnd, SessionInfo};
 use rpc::locks::LockWait;
+use types::object_names::ObjectNames;
 
 use super::definitions::PG_CATALOG;
 use super::rows::locks;
@@ -301,8 +302,7 @@ fn may_end(state: &CatalogState, role: Oid, session: &SessionInfo, end: SessionE
     })
 }
 
-#[async_trait]
-impl CatalogLookup for SystemContext {
+impl ObjectNames for SystemContext {
     fn object_by_name(&self, kind: Scalar, name: &str) -> Result<Option<u32>, Report> {
         let single = || names::split(name).map(|mut parts| if parts.len() == 1 { parts.pop() } else { None });
         let found = match kind {
@@ -344,7 +344,10 @@ impl CatalogLookup for SystemContext {
             _ => None,
         }
     }
+}
 
+#[async_trait]
+impl CatalogLookup for SystemContext {
     fn is_visible(&self, kind: Scalar, oid: u32) -> Option<bool> {
         let oid = Oid(oid);
         match kind {

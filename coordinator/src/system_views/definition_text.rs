@@ -5,11 +5,11 @@ use catalog::state::CatalogState;
 use catalog::triggers::Trigger;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
-use functions::context::CatalogLookup;
 use sql::bind::deparse::{DOMAIN, Definition, Deparser, Rows};
 use sql::domain_syntax::VALUE;
 use sql::pinning::readable;
 use sqlparser::ast::Expr;
+use types::object_names::ObjectNames;
 
 use super::context::SystemContext;
 use super::names::{qualified, quoted};

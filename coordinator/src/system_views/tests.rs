@@ -16,6 +16,7 @@ use common::ids::{Epoch, GroupId, Oid, PartitionId, RelationId, Timestamp, Worke
 use common::types::{Scalar, SqlType};
 use functions::context::{CatalogLookup, SessionSettings};
 use partition::key::{KeyColumn, KeySchema};
+use types::object_names::ObjectNames;
 
 use super::context::SystemContext;
 use super::rows::{Reading, Row, RowSource};

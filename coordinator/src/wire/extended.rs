@@ -9,12 +9,12 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use common::user_types::UserTypes;
-use functions::resolve::{is_registered, object_by_name};
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{Bind, BindComplete, CloseComplete, Execute, Parse, ParseComplete};
 use sql::parse::ParsedStatement;
 use types::error::ValueError;
+use types::object_names;
 use types::{binary, text_input};
 
 use crate::cursors::duplicate;
@@ -22,7 +22,6 @@ use crate::execute::utility;
 use crate::prepared::Prepared;
 use crate::prepared_statements::PreparedStatement;
 use crate::session::PREPARED_MAX;
-use crate::system_views::SystemContext;
 use crate::target_table::check_parameters;
 use crate::wire::client::Client;
 use crate::wire::guard::Failure;
@@ -125,11 +124,8 @@ impl Client {
     }
 
     fn text_parameter(&self, text: &str, ty: SqlType) -> Result<Datum, ValueError> {
-        if !ty.is_array && is_registered(ty.scalar) {
-            let names = SystemContext::new(&self.session, &self.session.view());
-            return object_by_name(text, ty.scalar, Some(&names));
-        }
-        text_input::parse(text, ty, &self.session.input_format())
+        let names = self.session.object_names(&[ty]);
+        object_names::with(names, || text_input::parse(text, ty, &self.session.input_format()))
     }
 
     pub(super) fn describe(&mut self, kind: u8, name: &str) -> Result<(), Report> {

@@ -7,28 +7,20 @@ use common::columns::{self, cell_field};
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::row::{Field, RowReader};
-use common::types::{Scalar, SqlType};
-use functions::context::CatalogLookup;
-use functions::resolve::{is_registered, object_text};
+use common::types::SqlType;
 use futures::StreamExt;
 use sql::bound::OutputColumn;
 use types::format_settings::FormatSettings;
-use types::{binary, text_output};
+use types::{binary, object_names, text_output};
 
 use crate::result::{ResultStream, Rows, StoredRows};
 use crate::session::Session;
-use crate::system_views::SystemContext;
 use crate::wire::connection::{Connection, FLUSH_BYTES};
 use crate::wire::guard::{Failure, Guard};
 use crate::wire::portal::Formats;
 
 /// Before a value that is NULL.
 const NULL_LENGTH: [u8; 4] = (-1_i32).to_be_bytes();
-
-/// Whether values of a type are oids that are shown by name.
-fn names_objects(ty: SqlType) -> bool {
-    !ty.is_array && is_registered(ty.scalar)
-}
 
 enum Source {
     Stored { rows: StoredRows, next: usize },
@@ -42,7 +34,7 @@ pub(super) struct ValueWriter {
     binary: Vec<bool>,
     settings: FormatSettings,
     /// Who knows the names of objects; only when a column's values are such.
-    names: Option<SystemContext>,
+    names: Option<Arc<dyn object_names::ObjectNames>>,
 }
 
 /// A result and how far it was sent.
@@ -120,8 +112,7 @@ impl RowCursor {
 
 impl ValueWriter {
     pub(super) fn new(types: Vec<SqlType>, binary: Vec<bool>, session: &Session) -> Self {
-        let named = types.iter().zip(&binary).any(|(ty, binary)| !binary && is_registered(ty.scalar));
-        let names = named.then(|| SystemContext::new(session, &session.view()));
+        let names = session.object_names(&types);
         Self { types, binary, settings: *session.settings.format(), names }
     }
 
@@ -200,18 +191,13 @@ impl ValueWriter {
     fn write_field(&self, field: &Field<'_>, ty: SqlType, column: usize, out: &mut Vec<u8>) {
         if self.binary[column] {
             binary::write_field(field, ty, out);
-        } else if let Field::Oid(oid) = field
-            && names_objects(ty)
-        {
-            self.write_name(*oid, ty, out);
-        } else if ty.is_array
-            && is_registered(ty.scalar)
-            && let Ok(value) = field.to_datum(ty)
-        {
-            self.write_names(&value, ty, out);
         } else {
-            text_output::write_field(field, ty, &self.settings, out);
+            self.with_names(|| text_output::write_field(field, ty, &self.settings, out));
         }
+    }
+
+    fn with_names(&self, write: impl FnOnce()) {
+        object_names::with(self.names.clone(), write);
     }
 
     fn datum(&self, value: &Datum, column: usize, out: &mut Vec<u8>) {
@@ -224,32 +210,9 @@ impl ValueWriter {
     fn write_datum(&self, value: &Datum, column: usize, out: &mut Vec<u8>) {
         if self.binary[column] {
             binary::write(value, self.types[column], out);
-        } else if let Datum::Oid(oid) = value
-            && names_objects(self.types[column])
-        {
-            self.write_name(*oid, self.types[column], out);
-        } else if self.types[column].is_array && is_registered(self.types[column].scalar) {
-            self.write_names(value, self.types[column], out);
         } else {
-            text_output::write(value, self.types[column], &self.settings, out);
+            self.with_names(|| text_output::write(value, self.types[column], &self.settings, out));
         }
-    }
-
-    /// An array of what is written by its name.
-    fn write_names(&self, value: &Datum, ty: SqlType, out: &mut Vec<u8>) {
-        let names = self.names.as_ref().map(|names| names as &dyn CatalogLookup);
-        let name = |element: &Datum| match element {
-            Datum::Oid(oid) => Datum::Text(object_text(*oid, ty.scalar, names)),
-            other => other.clone(),
-        };
-        let Datum::Array(array) = value else { return };
-        let named = Datum::Array(array.with_elements(array.iter().map(name).collect()));
-        text_output::write(&named, SqlType::array_of(Scalar::Text.into()), &self.settings, out);
-    }
-
-    fn write_name(&self, oid: u32, ty: SqlType, out: &mut Vec<u8>) {
-        let names = self.names.as_ref().map(|names| names as &dyn CatalogLookup);
-        out.extend_from_slice(object_text(oid, ty.scalar, names).as_bytes());
     }
 
     fn cell(&self, array: &ArrayRef, row: usize, column: usize, out: &mut Vec<u8>) -> Result<(), Report> {

@@ -23,7 +23,7 @@ const VARIANCES: &[(&str, bool, bool)] = &[
 ];
 
 /// Two variables': all of doubles.
-const REGRESSIONS: &[&str] = &[
+pub(crate) const REGRESSIONS: &[&str] = &[
     "corr",
     "covar_pop",
     "covar_samp",
@@ -155,6 +155,19 @@ fn moments(shape: &Shape<'_>) -> Box<dyn RowState> {
     Box::new(Moments { name: shape.name.to_owned(), ..Moments::default() })
 }
 
+/// A step over PostgreSQL's state of three or six doubles: with `more` values or with another state, or else to the result of that name.
+pub(crate) fn moments_step(name: &str, state: &[Datum], more: &[Datum]) -> Result<Datum, ValueError> {
+    let whole = |state: &[Datum]| state.iter().cloned().chain(std::iter::repeat(Datum::Float8(0.0))).take(6).collect::<Vec<_>>();
+    let mut moments = Moments { name: name.to_owned(), ..Moments::default() };
+    moments.merge(&whole(state))?;
+    match more {
+        [] => return moments.evaluate(),
+        [Datum::Array(other)] => moments.merge(&whole(other))?,
+        values => moments.update(values)?,
+    }
+    Ok(Datum::Array(moments.state().into_iter().take(state.len()).collect()))
+}
+
 fn float(value: Option<&Datum>) -> Option<f64> {
     match value {
         Some(Datum::Float8(v)) => Some(*v),
@@ -168,6 +181,7 @@ impl RowState for Moments {
         // Of two variables, the dependent one comes first.
         let Some(first) = float(args.first()) else { return Ok(()) };
         let (y, x) = float(args.get(1)).map_or((0.0, first), |x| (first, x));
+        let finite = [self.sx.is_finite() && x.is_finite(), self.sy.is_finite() && y.is_finite()];
         self.n += 1.0;
         self.sx += x;
         self.sy += y;
@@ -179,10 +193,8 @@ impl RowState for Moments {
             self.sxx += if args.len() == 1 { dx * dx / pairs } else { dx * dx * scale };
             self.syy += dy * dy * scale;
             self.sxy += dx * dy * scale;
-        } else if !x.is_finite() || !y.is_finite() {
-            (self.sxx, self.syy, self.sxy) = (f64::NAN, f64::NAN, f64::NAN);
         }
-        Ok(())
+        self.settle(finite)
     }
 
     fn state(&self) -> Vec<Datum> {
@@ -199,16 +211,17 @@ impl RowState for Moments {
             (self.n, self.sx, self.sxx, self.sy, self.syy, self.sxy) = (n, sx, sxx, sy, syy, sxy);
             return Ok(());
         }
+        let finite = [self.sx.is_finite() && sx.is_finite(), self.sy.is_finite() && sy.is_finite()];
         let total = self.n + n;
         let (dx, dy) = (self.sx / self.n - sx / n, self.sy / self.n - sy / n);
-        let weight = self.n * n / total;
-        self.sxx += sxx + weight * dx * dx;
-        self.syy += syy + weight * dy * dy;
-        self.sxy += sxy + weight * dx * dy;
+        let pairs = self.n * n;
+        self.sxx = self.sxx + sxx + pairs * dx * dx / total;
+        self.syy = self.syy + syy + pairs * dy * dy / total;
+        self.sxy = self.sxy + sxy + pairs * dx * dy / total;
         self.sx += sx;
         self.sy += sy;
         self.n = total;
-        Ok(())
+        self.settle(finite)
     }
 
     fn evaluate(&self) -> Result<Datum, ValueError> {
@@ -220,6 +233,18 @@ impl RowState for Moments {
 }
 
 impl Moments {
+    /// 22003 when a sum of a variable whose values are all finite is not; the deviations of another one are NaN.
+    fn settle(&mut self, [x_is_finite, y_is_finite]: [bool; 2]) -> Result<(), ValueError> {
+        for (is_finite, sum, squares) in [(x_is_finite, self.sx, &mut self.sxx), (y_is_finite, self.sy, &mut self.syy)] {
+            if !is_finite {
+                (*squares, self.sxy) = (f64::NAN, f64::NAN);
+            } else if sum.is_infinite() || squares.is_infinite() {
+                return Err(ValueError::new(common::sqlstate::SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow"));
+            }
+        }
+        Ok(())
+    }
+
     fn result(&self) -> Option<f64> {
         let Self { n, sx, sxx, sy, syy, sxy, .. } = *self;
         if let Some((population, root)) = variance_of(&self.name) {
@@ -235,7 +260,7 @@ impl Moments {
             "corr" => (!level && !syy.is_zero()).then(|| sxy / (sxx * syy).sqrt()),
             "covar_pop" => Some(sxy / n),
             "covar_samp" => (n >= 2.0).then(|| sxy / (n - 1.0)),
-            "regr_avgx" => Some(sx / n),
+            "avg" | "regr_avgx" => Some(sx / n),
             "regr_avgy" => Some(sy / n),
             "regr_sxx" => Some(sxx),
             "regr_syy" => Some(syy),

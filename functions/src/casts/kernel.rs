@@ -17,7 +17,7 @@ use types::{datetime, decimal, text_output};
 
 use super::paths;
 use super::values::{CastEnvironment, cast_value};
-use crate::context::catalog_of;
+
 use crate::definition::{Call, Definition, columns};
 use crate::error::{internal, raise, raise_row};
 
@@ -56,8 +56,8 @@ fn run(call: &Call<'_>, args: &ScalarFunctionArgs, explicit: bool) -> DataFusion
         if let Some(done) = fast(call, array, from, call.result) {
             return Ok(done);
         }
-        let catalog = catalog_of(call.config);
-        let env = CastEnvironment { format: &call.settings.format, catalog: catalog.as_deref(), explicit };
+
+        let env = CastEnvironment { format: &call.settings.format, explicit };
         let mut values = Vec::with_capacity(array.len());
         for row in 0..array.len() {
             let value = cell(array, row, from).map_err(raise_row)?;

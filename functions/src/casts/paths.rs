@@ -27,8 +27,7 @@ pub(crate) fn find(from: SqlType, to: SqlType) -> Option<(CastContext, Path)> {
     if from.is_array && to.is_array {
         return match find(from.element(), to.element())? {
             (context, Relabel) => Some((context, Relabel)),
-            (context, Settings) => Some((context, Settings)),
-            (_, Catalog) => None,
+            (context, path @ (Settings | Catalog)) => Some((context, path)),
             (context, Widen | Value) => Some((context, Value)),
         };
     }
@@ -84,6 +83,9 @@ pub(crate) fn is_by_name(from: SqlType, to: SqlType) -> bool {
     if from.is_array || to.is_array {
         return true;
     }
+    if matches!((from.scalar, to.scalar), (Scalar::Inet | Scalar::Cidr | Scalar::Bool, Scalar::Bpchar | Scalar::Varchar)) {
+        return false;
+    }
     let own = numbers(from.scalar, to.scalar)
         .or_else(|| objects(from.scalar, to.scalar))
         .or_else(|| texts(from.scalar, to.scalar))
@@ -98,7 +100,7 @@ pub(crate) fn is_object(scalar: Scalar) -> bool {
     matches!(scalar, Scalar::Oid) || is_registered(scalar)
 }
 
-pub fn is_registered(scalar: Scalar) -> bool {
+pub(crate) fn is_registered(scalar: Scalar) -> bool {
     matches!(scalar, common::object_name!())
 }
 
@@ -191,9 +193,7 @@ fn geometry(from: Scalar, to: Scalar) -> Option<(CastContext, Path)> {
 /// Every type casts to text as its output does, and from text as its input does.
 fn through_text(from: Scalar, to: Scalar) -> Option<(CastContext, Path)> {
     let (from_text, to_text) = (is_text(from.into()), is_text(to.into()));
-    if from == Scalar::Void || to == Scalar::Void {
-        return None;
-    }
+
     let path = |scalar| match scalar {
         Scalar::Date | Scalar::Time | Scalar::Timestamp | Scalar::Timestamptz | Scalar::Interval => Settings,
         Scalar::Float4

@@ -10,13 +10,12 @@ use types::json_parse::{self, Json};
 use types::{bits, datetime, decimal, text_input, text_output, typmod};
 
 use super::paths;
-use crate::context::CatalogLookup;
-use crate::definition::{fail, from_report};
+use crate::definition::fail;
 
 /// What a cast reads besides the value.
 pub(crate) struct CastEnvironment<'a> {
     pub(crate) format: &'a FormatSettings,
-    pub(crate) catalog: Option<&'a dyn CatalogLookup>,
+
     /// Written by the user: texts that are too long are cut.
     pub(crate) explicit: bool,
 }
@@ -99,79 +98,15 @@ fn to_text(value: &Datum, from: SqlType, to: SqlType, env: &CastEnvironment<'_>)
             types::network::Inet::from_bytes(bytes).map(|v| v.text(true)).unwrap_or_default()
         }
         Datum::Bool(value) if to.scalar != Scalar::Name => (if *value { "true" } else { "false" }).to_owned(),
-        Datum::Oid(oid) if paths::is_registered(from.scalar) => object_text(*oid, from.scalar, env.catalog),
-        Datum::Array(array) if paths::is_registered(from.scalar) => {
-            let name = |element: &Datum| match element {
-                Datum::Oid(oid) => Datum::Text(object_text(*oid, from.scalar, env.catalog)),
-                other => other.clone(),
-            };
-            let named = Datum::Array(array.with_elements(array.iter().map(name).collect()));
-            text_output::to_text(&named, SqlType::array_of(Scalar::Text.into()), env.format)
-        }
         _ => text_output::to_text(value, from, env.format),
     };
     Ok(Datum::Text(if to.scalar == Scalar::Name { text_input::truncate_name(&text).to_owned() } else { text }))
 }
 
-/// How a reg* value prints.
-pub fn object_text(oid: u32, kind: Scalar, catalog: Option<&dyn CatalogLookup>) -> String {
-    if oid == 0 {
-        return if matches!(kind, Scalar::Regoper | Scalar::Regoperator) { "0" } else { "-" }.to_owned();
-    }
-    if kind == Scalar::Regtype
-        && let Some(ty) = SqlType::from_oid(common::ids::Oid(oid))
-    {
-        return ty.plain_name();
-    }
-    catalog.and_then(|c| c.object_name(kind, oid)).unwrap_or_else(|| oid.to_string())
-}
-
 fn from_text(text: &str, to: SqlType, env: &CastEnvironment<'_>) -> Result<Datum, ValueError> {
-    if paths::is_registered(to.scalar) && !to.is_array {
-        return object_by_name(text, to.scalar, env.catalog);
-    }
     // The modifier comes later, and then knows whether the cast is explicit.
     let bare = if to.scalar == Scalar::Interval { to } else { to.without_typmod() };
     text_input::parse(text, bare, env.format)
-}
-
-/// The oid of an object by its name, or by its number.
-pub fn object_by_name(text: &str, kind: Scalar, catalog: Option<&dyn CatalogLookup>) -> Result<Datum, ValueError> {
-    if text == "-" {
-        return Ok(Datum::Oid(0));
-    }
-    if let Ok(oid) = text.parse::<u32>() {
-        return Ok(Datum::Oid(oid));
-    }
-    if kind == Scalar::Regtype
-        && let Some(ty) = text_input::type_by_name(text)
-    {
-        return Ok(Datum::Oid(ty.oid().0));
-    }
-    let found = match catalog {
-        Some(catalog) => catalog.object_by_name(kind, text).map_err(from_report)?,
-        None => return fail(SqlState::FEATURE_NOT_SUPPORTED, format!("looking up \"{text}\" outside a coordinator is not supported")),
-    };
-    found.map(Datum::Oid).ok_or_else(|| undefined_object(text, kind))
-}
-
-fn undefined_object(text: &str, kind: Scalar) -> ValueError {
-    // A name without a schema is shown as it was understood.
-    let plain = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).filter(|name| !name.contains('"')).unwrap_or(text);
-    let text = if matches!(kind, Scalar::Regnamespace | Scalar::Regrole) { plain } else { text };
-    match kind {
-        Scalar::Regclass => ValueError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{text}\" does not exist")),
-        Scalar::Regoper | Scalar::Regoperator => ValueError::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {text}")),
-        Scalar::Regproc | Scalar::Regprocedure => {
-            ValueError::new(SqlState::UNDEFINED_FUNCTION, format!("function \"{text}\" does not exist"))
-        }
-        Scalar::Regnamespace => ValueError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{text}\" does not exist")),
-        Scalar::Regrole => ValueError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{text}\" does not exist")),
-        Scalar::Regcollation => {
-            ValueError::new(SqlState::UNDEFINED_OBJECT, format!("collation \"{text}\" for encoding \"UTF8\" does not exist"))
-        }
-        _ => ValueError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{text}\" does not exist")),
-    }
 }
 
 /// A number of any type into another; `None` when one of them is no number.

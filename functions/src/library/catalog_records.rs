@@ -22,12 +22,12 @@ use crate::typed_expr::TypedExpr;
 struct CatalogRecord {
     name: &'static str,
     arguments: &'static [Given],
-    columns: &'static [(&'static str, Scalar)],
+    columns: &'static [(&'static str, Given)],
     /// It answers any number of rows, and none for NULL.
     is_set: bool,
 }
 
-/// The type of an argument.
+/// The type of an argument or a column.
 #[derive(Clone, Copy)]
 enum Given {
     One(Scalar),
@@ -46,55 +46,75 @@ impl Given {
 const OBJECT: &[Given] = &[Given::One(Scalar::Oid), Given::One(Scalar::Oid), Given::One(Scalar::Int4)];
 const NAMES: &[Given] = &[Given::One(Scalar::Text), Given::Array(Scalar::Text), Given::Array(Scalar::Text)];
 
-const RECORDS: [CatalogRecord; 5] = [
+const RECORDS: [CatalogRecord; 6] = [
+    CatalogRecord {
+        name: "pg_identify_object_as_address",
+        arguments: OBJECT,
+        columns: &[
+            ("type", Given::One(Scalar::Text)),
+            ("object_names", Given::Array(Scalar::Text)),
+            ("object_args", Given::Array(Scalar::Text)),
+        ],
+        is_set: false,
+    },
     CatalogRecord {
         name: "pg_sequence_parameters",
         arguments: &[Given::One(Scalar::Oid)],
         columns: &[
-            ("start_value", Scalar::Int8),
-            ("minimum_value", Scalar::Int8),
-            ("maximum_value", Scalar::Int8),
-            ("increment", Scalar::Int8),
-            ("cycle_option", Scalar::Bool),
-            ("cache_size", Scalar::Int8),
-            ("data_type", Scalar::Oid),
+            ("start_value", Given::One(Scalar::Int8)),
+            ("minimum_value", Given::One(Scalar::Int8)),
+            ("maximum_value", Given::One(Scalar::Int8)),
+            ("increment", Given::One(Scalar::Int8)),
+            ("cycle_option", Given::One(Scalar::Bool)),
+            ("cache_size", Given::One(Scalar::Int8)),
+            ("data_type", Given::One(Scalar::Oid)),
         ],
         is_set: false,
     },
     CatalogRecord {
         name: "pg_identify_object",
         arguments: OBJECT,
-        columns: &[("type", Scalar::Text), ("schema", Scalar::Text), ("name", Scalar::Text), ("identity", Scalar::Text)],
+        columns: &[
+            ("type", Given::One(Scalar::Text)),
+            ("schema", Given::One(Scalar::Text)),
+            ("name", Given::One(Scalar::Text)),
+            ("identity", Given::One(Scalar::Text)),
+        ],
         is_set: false,
     },
     CatalogRecord {
         name: "pg_get_object_address",
         arguments: NAMES,
-        columns: &[("classid", Scalar::Oid), ("objid", Scalar::Oid), ("objsubid", Scalar::Int4)],
+        columns: &[("classid", Given::One(Scalar::Oid)), ("objid", Given::One(Scalar::Oid)), ("objsubid", Given::One(Scalar::Int4))],
         is_set: false,
     },
     CatalogRecord {
         name: "pg_get_keywords",
         arguments: &[],
         columns: &[
-            ("word", Scalar::Text),
-            ("catcode", Scalar::Char),
-            ("barelabel", Scalar::Bool),
-            ("catdesc", Scalar::Text),
-            ("baredesc", Scalar::Text),
+            ("word", Given::One(Scalar::Text)),
+            ("catcode", Given::One(Scalar::Char)),
+            ("barelabel", Given::One(Scalar::Bool)),
+            ("catdesc", Given::One(Scalar::Text)),
+            ("baredesc", Given::One(Scalar::Text)),
         ],
         is_set: false,
     },
     CatalogRecord {
         name: "pg_partition_tree",
         arguments: &[Given::One(Scalar::Regclass)],
-        columns: &[("relid", Scalar::Regclass), ("parentrelid", Scalar::Regclass), ("isleaf", Scalar::Bool), ("level", Scalar::Int4)],
+        columns: &[
+            ("relid", Given::One(Scalar::Regclass)),
+            ("parentrelid", Given::One(Scalar::Regclass)),
+            ("isleaf", Given::One(Scalar::Bool)),
+            ("level", Given::One(Scalar::Int4)),
+        ],
         is_set: true,
     },
 ];
 
 /// The Arrow types of their rows.
-const ROWS: [ArrowTypeFn; RECORDS.len()] = [rows_of::<0>, rows_of::<1>, rows_of::<2>, rows_of::<3>, rows_of::<4>];
+const ROWS: [ArrowTypeFn; RECORDS.len()] = [rows_of::<0>, rows_of::<1>, rows_of::<2>, rows_of::<3>, rows_of::<4>, rows_of::<5>];
 
 fn rows_of<const AT: usize>(_: &[DataType]) -> DataType {
     list_of(&fields_of(&arrow_types(RECORDS[AT].columns)))
@@ -105,8 +125,8 @@ fn named(name: &str) -> Option<&'static CatalogRecord> {
     ALL.iter().find(|record| record.name == name)
 }
 
-fn arrow_types(columns: &[(&str, Scalar)]) -> Vec<DataType> {
-    columns.iter().map(|(_, ty)| SqlType::from(*ty).arrow()).collect()
+fn arrow_types(columns: &[(&str, Given)]) -> Vec<DataType> {
+    columns.iter().map(|(_, ty)| ty.ty().arrow()).collect()
 }
 
 pub(crate) fn definitions() -> Vec<Definition> {
@@ -132,7 +152,7 @@ pub(crate) fn record(cx: &ExprContext<'_>, name: &str, args: &[TypedExpr]) -> Op
         let result = SqlType::array_of(Scalar::Record.into());
         let (types, values) = given.into_iter().map(|value| (value.ty, value.expr)).unzip();
         let expr = TypedExpr::new(call_hidden(&defined_key(name), types, result, values), result);
-        let columns = record.columns.iter().map(|(name, ty)| ((*name).to_owned(), SqlType::from(*ty))).collect();
+        let columns = record.columns.iter().map(|(name, ty)| ((*name).to_owned(), ty.ty())).collect();
         SetReturning { expr, columns, of_records: true, as_row: None }
     }))
 }
@@ -162,7 +182,7 @@ fn ask(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarV
         }
         lengths.push(values[0].len() - before);
     }
-    let arrays = record.columns.iter().zip(&values).map(|((_, ty), column)| array_from((*ty).into(), column).map_err(raise_row));
+    let arrays = record.columns.iter().zip(&values).map(|((_, ty), column)| array_from(ty.ty(), column).map_err(raise_row));
     let arrays = arrays.collect::<DataFusionResult<Vec<ArrayRef>>>()?;
     answer(lists(fields_of(&arrow_types(record.columns)), arrays, lengths, None)?, is_constant)
 }

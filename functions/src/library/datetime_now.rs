@@ -8,15 +8,9 @@ use std::time::Duration;
 
 use common::clock::{Clock, SystemClock};
 use common::datum::Datum;
-use common::types::{Scalar, SqlType};
-use types::error::ValueError;
-use types::{calendar, datetime, typmod, zone};
+use types::{calendar, datetime, zone};
 
 use crate::definition::{Args, Definition, row, text, wait};
-use crate::error::Result;
-
-/// Seconds have no more digits.
-const DIGITS_MAX: i32 = 6;
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = vec![
@@ -29,11 +23,8 @@ pub(crate) fn definitions() -> Vec<Definition> {
         out.push(row(&format!("{name}() timestamptz"), |a| Ok(Datum::Timestamp(now(a)))).stable());
     }
     out.extend([
-        row("current_timestamp(int4) timestamptz", |a| rounded(Datum::Timestamp(now(a)), Scalar::Timestamptz, a)).stable(),
         row("localtimestamp() timestamp", |a| Ok(Datum::Timestamp(local(a)))).stable(),
-        row("localtimestamp(int4) timestamp", |a| rounded(Datum::Timestamp(local(a)), Scalar::Timestamp, a)).stable(),
         row("localtime() time", |a| Ok(local_time(a))).stable(),
-        row("localtime(int4) time", |a| rounded(local_time(a), Scalar::Time, a)).stable(),
         wait("pg_sleep(float8) void", |a| Ok(seconds(a.float8(0)?))),
         wait("pg_sleep_for(interval) void", |a| {
             let now = clock_micros();
@@ -67,10 +58,6 @@ fn local(args: &Args<'_>) -> i64 {
 
 fn local_time(args: &Args<'_>) -> Datum {
     datetime::timestamp_to_time(local(args)).map_or(Datum::Null, Datum::Time)
-}
-
-fn rounded(value: Datum, ty: Scalar, args: &Args<'_>) -> Result<Datum, ValueError> {
-    typmod::apply_typmod(value, SqlType::with_typmod(ty, args.int4(0)?.clamp(0, DIGITS_MAX)), true)
 }
 
 fn clock_micros() -> i64 {

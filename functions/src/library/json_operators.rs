@@ -91,6 +91,17 @@ fn changes() -> Vec<Definition> {
     all(&mut out, &["-", "jsonb_delete"], "(jsonb,text[]) jsonb", |a| {
         flat_path(a).and_then(|_| json::delete_keys(a.text(0)?, &keys(a)?)).map(Datum::Text)
     });
+    out.push(
+        row("jsonb_delete(jsonb,variadic text) jsonb", |a| {
+            let mut keys = (1..a.len()).filter(|at| !a.is_null(*at));
+            if a.is_null(0) {
+                Ok(Datum::Null)
+            } else {
+                keys.try_fold(a.text(0)?.to_owned(), |rest, at| json::delete_key(&rest, a.text(at)?)).map(Datum::Text)
+            }
+        })
+        .nullable(),
+    );
     all(&mut out, &["#-", "jsonb_delete_path"], "(jsonb,text[]) jsonb", |a| json::delete_path(a.text(0)?, &flat_path(a)?).map(Datum::Text));
     out.extend([
         row("jsonb_set(jsonb,text[],jsonb) jsonb", |a| set(a, true)),

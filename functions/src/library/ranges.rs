@@ -7,7 +7,10 @@ use common::types::{Scalar, SqlType};
 use types::error::ValueError;
 use types::range::{self, Bound, Range};
 
-use crate::definition::{Args, Definition, RowFn, fail, row};
+use crate::context::CastContext;
+use crate::definition::{Args, Build, Definition, RowFn, build, fail, row};
+use crate::resolve::{binary_operator, call, cast, unknown_literal};
+use crate::typed_expr::TypedExpr;
 
 type Value = Result<Datum, ValueError>;
 
@@ -53,6 +56,8 @@ pub(crate) fn definitions() -> Vec<Definition> {
     for kind in RangeKind::BUILT_IN {
         let (name, element) = (Scalar::Range(kind).internal_name(), kind.element().scalar.internal_name());
         out.extend(["", ",text"].map(|flags| row(&format!("{name}({element},{element}{flags}) {name}"), construct).nullable()));
+        out.push(build(&format!("{name}_subdiff({element},{element}) float8"), distance));
+        out.extend(kind.is_discrete().then(|| row(&format!("{name}_canonical({name}) {name}"), |a| Ok(a.value(0).clone()))));
     }
     for (symbol, function, body) in PREDICATES {
         out.extend([symbol, function].map(|n| row(&format!("{n}(anyrange,anyrange) bool"), body)));
@@ -69,6 +74,16 @@ pub(crate) fn definitions() -> Vec<Definition> {
     let question = |(question, _): (&str, fn(&Range) -> bool)| row(&format!("{question}(anyrange) bool"), ask);
     out.extend(QUESTIONS.map(question));
     out
+}
+
+/// How far two bounds are apart: in days for dates, in seconds for timestamps.
+fn distance(Build { cx, result, .. }: &Build<'_>, mut args: Vec<TypedExpr>) -> crate::error::Result<TypedExpr> {
+    let mut number = || match args.remove(0) {
+        bound if bound.ty.scalar == Scalar::Date => Ok(bound),
+        bound if bound.ty.scalar.category() == 'D' => call(cx, "extract", vec![unknown_literal("epoch".into()), bound], false),
+        bound => cast(cx, bound, Scalar::Numeric.into(), CastContext::Implicit),
+    };
+    cast(cx, binary_operator(cx, "-", number()?, number()?)?, *result, CastContext::Implicit)
 }
 
 fn ask(args: &Args<'_>) -> Value {

@@ -47,6 +47,19 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("pg_is_wal_replay_paused() bool", not_in_recovery).stable(),
         row("pg_my_temp_schema() oid", my_temporary_schema).stable(),
         row("pg_is_other_temp_schema(oid) bool", is_other_temporary_schema).stable(),
+        // The log goes to no file, and no transaction waits for a safe snapshot.
+        row("pg_current_logfile() text", |_| Ok(Datum::Null)).stable(),
+        row("pg_current_logfile(text) text", |a| match a.text(0)? {
+            "stderr" | "csvlog" | "jsonlog" => Ok(Datum::Null),
+            other => Err(ValueError::Other {
+                sqlstate: SqlState::INVALID_PARAMETER_VALUE,
+                message: format!("log format \"{other}\" is not supported"),
+                detail: None,
+                hint: Some("The supported log formats are \"stderr\", \"csvlog\", and \"jsonlog\".".to_owned()),
+            }),
+        })
+        .stable(),
+        row("pg_safe_snapshot_blocking_pids(int4) int4[]", |_| Ok(Datum::Array(Vec::new().into()))).stable(),
         row("pg_jit_available() bool", |_| Ok(Datum::Bool(false))).stable(),
         row("pg_trigger_depth() int4", |a| Ok(Datum::Int4(a.settings().trigger_depth))).stable(),
         row("num_nulls(variadic any) int4", |a| count(a, true)).nullable(),

@@ -97,9 +97,9 @@ pub(crate) fn record_set(cx: &ExprContext<'_>, name: &str, args: &[TypedExpr]) -
         return Some(Err(FunctionError::WrongUse { sqlstate: SqlState::SYNTAX_ERROR, message }));
     }
     match name {
-        NUMBERED => return Some(array_call(name, args, Scalar::Int2, &[("x", Scalar::Int2), ("n", Scalar::Int4)])),
-        OPTIONS => return Some(array_call(name, args, Scalar::Text, &[("option_name", Scalar::Text), ("option_value", Scalar::Text)])),
-        ACCESS_LISTS => return Some(array_call(name, args, Scalar::Text, &ACCESS_COLUMNS)),
+        NUMBERED => return Some(array_call(cx, name, args, Scalar::Int2, &[("x", Scalar::Int2), ("n", Scalar::Int4)])),
+        OPTIONS => return Some(array_call(cx, name, args, Scalar::Text, &[("option_name", Scalar::Text), ("option_value", Scalar::Text)])),
+        ACCESS_LISTS => return Some(array_call(cx, name, args, Scalar::Text, &ACCESS_COLUMNS)),
         _ => {}
     }
     if let Some(record) = catalog_records::record(cx, name, args) {
@@ -148,9 +148,12 @@ fn each_call(cx: &ExprContext<'_>, name: &str, argument: Scalar, value: Scalar, 
 }
 
 /// The call of a function over an array of that type.
-fn array_call(name: &str, args: &[TypedExpr], element: Scalar, columns: &[(&str, Scalar)]) -> Result<SetReturning> {
+fn array_call(cx: &ExprContext<'_>, name: &str, args: &[TypedExpr], element: Scalar, columns: &[(&str, Scalar)]) -> Result<SetReturning> {
     let array = match args {
         [array] if array.ty.is_array && array.ty.element().without_typmod() == element.into() => array,
+        [open] if open.is_unknown() => {
+            &coerce(cx, open.clone(), SqlType::array_of(element.into()), CastContext::Implicit)?
+        }
         _ => return Err(FunctionError::UndefinedFunction(format!("{name}({})", type_list(args)))),
     };
     let result = SqlType::array_of(Scalar::Record.into());

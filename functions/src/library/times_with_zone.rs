@@ -2,10 +2,9 @@
 
 use common::datum::Datum;
 use common::sqlstate::SqlState;
-use common::types::{Scalar, SqlType};
 use types::error::ValueError;
 use types::timetz::TimeTz;
-use types::{datetime, overlap, typmod};
+use types::{datetime, overlap};
 
 use crate::definition::{Args, Definition, fail, row};
 
@@ -21,12 +20,6 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("timezone(text,timetz) timetz", |a| at_zone(a, datetime::zone_name(a.text(0)?)?)).stable(),
         row("timezone(interval,timetz) timetz", |a| at_zone(a, datetime::zone_of_interval(a.interval(0)?)?)).stable(),
         row("current_time() timetz", now).stable(),
-        row("current_time(int4) timetz", |a| {
-            /// Seconds have no more digits.
-            const DIGITS_MAX: i32 = 6;
-            typmod::apply_typmod(now(a)?, SqlType::with_typmod(Scalar::Timetz, a.int4(0)?.clamp(0, DIGITS_MAX)), true)
-        })
-        .stable(),
     ];
     out.push(row("overlaps(timetz,timetz,timetz,timetz) bool", overlaps).nullable());
     out

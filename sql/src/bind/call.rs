@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use common::composites::{RowDefinition, RowType};
 use common::datum::Datum;
-use common::error::{Report, SqlError};
+
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::Expr;
@@ -175,6 +175,9 @@ impl Binder<'_> {
     fn call_of_no_function(&self, function: &Function, env: &Environment<'_>) -> Result<TypedExpr> {
         let parts = super::from_clause::name_parts(&function.name)?;
         self.check_schema(&parts)?;
+        if let Some(name) = function_name(&function.name).ok().filter(|name| resolve::is_missing_function(name)) {
+            return Err(BindError::unsupported(format!("the function {name}")));
+        }
         let given = match &function.args {
             FunctionArguments::List(list) if list.args != [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)] => {
                 self.given(&list.args, env)?
@@ -232,6 +235,12 @@ impl Binder<'_> {
     }
 
     pub(crate) fn given(&self, args: &[FunctionArg], env: &Environment<'_>) -> Result<GivenArguments> {
+        if let [before @ .., FunctionArg::ExprNamed { name: Tree::Prefixed { prefix, value: name }, arg, operator }] = args
+            && prefix.value == VARIADIC
+        {
+            let last = FunctionArg::ExprNamed { name: Tree::clone(name), arg: arg.clone(), operator: operator.clone() };
+            return Ok(GivenArguments { variadic: true, ..self.given(&[before, &[last]].concat(), env)? });
+        }
         let first_named = args.iter().position(is_named).unwrap_or(args.len());
         let (positional, named) = args.split_at(first_named);
         if let Some(array) = positional.last().and_then(variadic) {
@@ -372,18 +381,20 @@ impl Binder<'_> {
             }
             other => return Err(BindError::unsupported(format!("the expression {other}"))),
         };
-        // The grammar means the server's own function.
-        let is_plain = matches!(tree, Tree::Substring { special: true, .. });
-        resolve::call(&self.cx(), name, args, false).map_err(|error| {
-            let report = error.report();
-            let message = match is_plain {
-                false if matches!(report.sqlstate, SqlState::UNDEFINED_FUNCTION | SqlState::AMBIGUOUS_FUNCTION) => {
-                    report.message.replacen("function ", "function pg_catalog.", 1)
-                }
-                _ => report.message.clone(),
-            };
-            self.at_beginning(tree, Report { message, ..report }.into())
-        })
+        let call = match tree {
+            Tree::Substring { special: true, .. } => resolve::call(&self.cx(), name, args, false).map_err(BindError::from),
+            _ => self.call_of_grammar(name, args),
+        };
+        call.map_err(|error| self.at_beginning(tree, error))
+    }
+
+    /// A call that has a syntax of its own: it means the server's function, and errors say so.
+    pub(super) fn call_of_grammar(&self, name: &str, args: Vec<TypedExpr>) -> Result<TypedExpr> {
+        Ok(resolve::call(&self.cx(), name, args, false).map_err(|error| match error {
+            FunctionError::UndefinedFunction(call) => FunctionError::UndefinedFunction(format!("pg_catalog.{call}")),
+            FunctionError::AmbiguousFunction(call) => FunctionError::AmbiguousFunction(format!("pg_catalog.{call}")),
+            other => other,
+        })?)
     }
 }
 

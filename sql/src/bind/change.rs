@@ -71,6 +71,7 @@ impl Binder<'_> {
             Some(UpdateTableFromKind::BeforeSet(_)) => return Err(BindError::unsupported("FROM before SET")),
         };
         let target = self.change_target(&update.table, from, ctes, ViewChange::Update)?;
+        let plan = self.restricted(&target, update.selection.as_ref(), ctes)?;
         let env = Environment::new(&target.scope, None, ctes, "UPDATE");
         let mut assigned = self.assignments(target.shape(), &update.assignments, &env)?;
         let places: Vec<usize> = assigned.iter().map(|(at, _)| *at).collect();
@@ -81,7 +82,7 @@ impl Binder<'_> {
             }
             view.refuse_twice(assigned.iter().map(|(at, _)| *at))?;
         }
-        let plan = self.restricted(&target, update.selection.as_ref(), ctes)?;
+
         let new = target.info.columns.iter().enumerate().map(|(at, column)| match assigned.iter().find(|(place, _)| *place == at) {
             Some((_, value)) => TypedExpr::new(value.clone(), column.ty),
             None => target.own[at].clone(),
@@ -231,7 +232,7 @@ impl Binder<'_> {
         shown.tables.extend(from[..named].iter().cloned());
         let bound = self.returning(returning, &shown, &from, ctes)?;
         if bound.is_some() {
-            for column in others.iter().flat_map(|t| &t.columns) {
+            for column in others.iter().flat_map(|t| t.columns.iter().chain(&t.system)) {
                 // In the form that the type itself says.
                 let value = resolve::cast(&self.cx(), column.value.clone(), column.value.ty, CastContext::Implicit)?;
                 outputs.push(Output { name: column.name.clone(), value, origin: None });

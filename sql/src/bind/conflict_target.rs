@@ -52,7 +52,7 @@ impl Binder<'_> {
     fn wanted(&self, info: &RelationInfo, elements: &[Tree], condition: Option<&Tree>, table: &Scope) -> Result<Wanted> {
         let (mut attnums, mut expressions) = (Vec::new(), Vec::new());
         for element in elements {
-            match element {
+            match super::expression::unnested(element) {
                 Tree::Identifier(ident) => {
                     let name = folded(ident);
                     let missing = || BindError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));

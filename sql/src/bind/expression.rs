@@ -237,6 +237,8 @@ impl Binder<'_> {
             trees.rotate_right(1);
         }
         let ty = self.common_type(&trees, &candidates, what)?;
+        // The NULL that stands for ELSE is of no domain.
+        let ty = if otherwise.is_none() && (!ty.is_array || ty.is_domain_over_arrays()) { ty.without_alias() } else { ty };
         let mut cast = Vec::with_capacity(results.len());
         for result in results {
             cast.push(resolve::cast(&cx, result, ty, CastContext::Implicit)?);
@@ -258,7 +260,9 @@ impl Binder<'_> {
         };
         let expr = Expr::Case(Case { expr: once, when_then_expr, else_expr: Some(Box::new(otherwise)) });
         Ok(match model {
-            Some(model) => TypedExpr { expr, ty, collation, ..model },
+            Some(model) => {
+                TypedExpr { expr, ty: if trees.len() > conditions.len() { ty } else { ty.without_typmod() }, collation, ..model }
+            }
             None => TypedExpr::new(expr, ty),
         })
     }

@@ -43,6 +43,8 @@ pub(crate) struct Grouping {
     keys: Vec<Key>,
     /// GROUPING SETS: places in `keys`.
     sets: Option<Vec<Vec<usize>>>,
+    /// The output columns that it names.
+    named: Vec<usize>,
 }
 
 impl Grouping {
@@ -141,7 +143,7 @@ impl Key {
 
 impl Binder<'_> {
     /// Binds GROUP BY; `None` when there is none.
-    pub(crate) fn grouping(&self, select: &Select, outputs: &[Output], env: &Environment<'_>) -> Result<Option<Grouping>> {
+    pub(crate) fn grouping(&self, select: &Select, outputs: &mut [Output], env: &Environment<'_>) -> Result<Option<Grouping>> {
         let items = match &select.group_by {
             GroupByExpr::Expressions(items, modifiers) if modifiers.is_empty() => items,
             GroupByExpr::Expressions(..) => return Err(BindError::unsupported("GROUP BY … WITH")),
@@ -183,7 +185,7 @@ impl Binder<'_> {
     fn group_item(
         &self,
         item: &Tree,
-        outputs: &[Output],
+        outputs: &mut [Output],
         env: &Environment<'_>,
         grouping: &mut Grouping,
         has_sets: &mut bool,
@@ -225,7 +227,7 @@ impl Binder<'_> {
     fn group_lists(
         &self,
         lists: &[Vec<Tree>],
-        outputs: &[Output],
+        outputs: &mut [Output],
         env: &Environment<'_>,
         grouping: &mut Grouping,
     ) -> Result<Vec<Vec<usize>>> {
@@ -243,7 +245,7 @@ impl Binder<'_> {
     }
 
     /// The places of a key, added where it is new; a parenthesised list is several keys.
-    fn group_key(&self, tree: &Tree, outputs: &[Output], env: &Environment<'_>, grouping: &mut Grouping) -> Result<Vec<usize>> {
+    fn group_key(&self, tree: &Tree, outputs: &mut [Output], env: &Environment<'_>, grouping: &mut Grouping) -> Result<Vec<usize>> {
         let value = match tree {
             Tree::Tuple(parts) => {
                 let mut places = Vec::new();
@@ -256,7 +258,14 @@ impl Binder<'_> {
             // A column of FROM comes before an output of its name.
             Tree::Identifier(ident) if env.scope.column(&folded(ident))?.is_some() => self.expression(tree, env)?,
             tree => match self.output_meant(tree, "GROUP BY", outputs)? {
-                Some(at) => outputs[at].value.clone(),
+                Some(at) => {
+                    // Two columns of one value are two keys: a set may have one without the other.
+                    while grouping.named.iter().any(|other| *other != at && outputs[*other].value.expr == outputs[at].value.expr) {
+                        outputs[at].value = resolve::possibly_null(outputs[at].value.clone());
+                    }
+                    grouping.named.push(at);
+                    outputs[at].value.clone()
+                }
                 None => self.listed_or_new(tree, &Environment { sets_allowed: true, ..env.inside("GROUP BY", false, false) })?,
             },
         };
@@ -296,8 +305,9 @@ impl Binder<'_> {
             if let Some(key) = grouping.keys.iter().find(|k| k.value == e) {
                 return Ok(Transformed::new(key.result(), true, TreeNodeRecursion::Jump));
             }
-            if let Expr::Column(Column { relation: Some(relation), .. }) = &e
-                && !relation.table().starts_with('\u{1}')
+            let is_system_column = || e.any_column_refs() && scope.tables.iter().flat_map(|item| &item.system).any(|c| c.value.expr == e);
+            if matches!(&e, Expr::Column(Column { relation: Some(relation), .. }) if !relation.table().starts_with('\u{1}'))
+                || is_system_column()
             {
                 return match self.ungrouped(&e, grouping, scope, false) {
                     Ok(column) => Ok(Transformed::new(column, true, TreeNodeRecursion::Jump)),
@@ -347,15 +357,23 @@ impl Binder<'_> {
     /// A column that is no grouping expression: fine when the primary key of its table is.
     fn ungrouped(&self, column: &Expr, grouping: &mut Grouping, scope: &Scope, in_subquery: bool) -> Result<Expr> {
         for table in &scope.tables {
-            let Some(found) = table.columns.iter().find(|c| c.value.expr == *column) else { continue };
-            let is_key = |at: &usize| grouping.keys.iter().any(|k| k.value == table.columns[*at].value.expr);
-            if grouping.sets.is_none() && !table.primary_key.is_empty() && table.primary_key.iter().all(is_key) {
+            let Some(found) = table.columns.iter().chain(&table.system).find(|c| c.value.expr == *column) else { continue };
+            let is_key = |at: &usize| {
+                let place = grouping.keys.iter().position(|k| k.value == table.columns[*at].value.expr);
+                place.is_some_and(|place| grouping.sets.iter().flatten().all(|set| set.contains(&place)))
+            };
+            if !table.primary_key.is_empty() && table.primary_key.iter().all(is_key) {
                 // Its type need not have an equality: all rows of a group have the very same bytes.
                 let ty = if resolve::check_equality(found.value.ty).is_ok() { found.value.ty } else { common::types::Scalar::Bytea.into() };
                 let at = self.add_key(TypedExpr { ty, ..found.value.clone() }, grouping)?;
+                grouping.sets.iter_mut().flatten().for_each(|set| set.push(at));
                 return Ok(grouping.keys[at].result());
             }
-            let name = if table.name.is_empty() { found.name.clone() } else { format!("{}.{}", table.name, found.name) };
+            let name = if table.name.is_empty() {
+                found.name.clone()
+            } else {
+                format!("{}.{}", table.name, if found.name == super::rows::PRESENT { "*" } else { &found.name })
+            };
             let message = if in_subquery {
                 format!("subquery uses ungrouped column \"{name}\" from outer query")
             } else {

@@ -389,7 +389,7 @@ impl Binder<'_> {
                     if names.len() != values.len() {
                         return Err(BindError::new(SqlState::SYNTAX_ERROR, "number of columns does not match number of values"));
                     }
-                    self.assign_values(info, names, values, &mut assigned)?;
+                    self.assign_values(info, names, values, env, &mut assigned)?;
                 }
                 (AssignmentTarget::Tuple(names), tree) if super::operators::row(tree).is_some() => {
                     let trees = super::operators::row(tree).unwrap_or_default();
@@ -402,7 +402,7 @@ impl Binder<'_> {
                 }
                 (AssignmentTarget::Tuple(names), Tree::Subquery(query)) => {
                     let values = self.assigned_subquery(query, names.len(), env)?;
-                    self.assign_values(info, names, values, &mut assigned)?;
+                    self.assign_values(info, names, values, env, &mut assigned)?;
                 }
                 (AssignmentTarget::Tuple(_), other) => {
                     let message = "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression";
@@ -414,12 +414,24 @@ impl Binder<'_> {
     }
 
     /// Several targets and as many values.
-    fn assign_values(&self, info: &RelationInfo, names: &[ObjectName], values: Vec<TypedExpr>, assigned: &mut Assigned) -> Result<()> {
+    fn assign_values(
+        &self,
+        info: &RelationInfo,
+        names: &[ObjectName],
+        values: Vec<TypedExpr>,
+        env: &Environment<'_>,
+        assigned: &mut Assigned,
+    ) -> Result<()> {
         for (name, value) in names.iter().zip(values) {
-            let at = self.column_place(info, name)?;
+            let (name, steps) = subscript_targets::read(name)?;
+            let at = self.column_place(info, &name)?;
             let column = &info.columns[at];
             refuse_generated(column, |name| format!("column \"{name}\" can only be updated to DEFAULT"))?;
-            assigned.whole(column, at, resolve::assignment_cast(&self.cx(), value, column.ty, &column.name)?.expr)?;
+            if steps.is_empty() {
+                assigned.whole(column, at, resolve::assignment_cast(&self.cx(), value, column.ty, &column.name)?.expr)?;
+            } else {
+                self.assign_part(column, (at, &steps), value, env, assigned)?;
+            }
         }
         Ok(())
     }
@@ -443,9 +455,11 @@ impl Binder<'_> {
         }
         refuse_generated(column, |name| format!("column \"{name}\" can only be updated to DEFAULT"))?;
         if !steps.is_empty() {
-            return self.assign_part(column, (at, &steps), tree, env, assigned).map_err(|error| match error.report().sqlstate {
-                SqlState::DATATYPE_MISMATCH => target.iter().fold(error, |error, ident| self.error_at(ident, error)),
-                _ => error,
+            return self.assign_part(column, (at, &steps), self.expression(tree, env)?, env, assigned).map_err(|error| {
+                match error.report().sqlstate {
+                    SqlState::DATATYPE_MISMATCH => target.iter().fold(error, |error, ident| self.error_at(ident, error)),
+                    _ => error,
+                }
             });
         }
         assigned.whole(column, at, self.assigned(self.expression(tree, env)?, column, Some(tree))?)
@@ -456,7 +470,7 @@ impl Binder<'_> {
         &self,
         column: &ColumnInfo,
         (at, steps): (usize, &[Step]),
-        tree: &Tree,
+        value: TypedExpr,
         env: &Environment<'_>,
         assigned: &mut Assigned,
     ) -> Result<()> {
@@ -477,7 +491,7 @@ impl Binder<'_> {
                 env.scope.tables.first().and_then(|t| t.columns.get(at)).map(|c| c.value.clone()).ok_or_else(missing)?
             }
         };
-        let changed = self.with_part(whole, column, steps, env, &mut || self.expression(tree, env));
+        let changed = self.with_part(whole, column, steps, env, &mut || Ok(value.clone()));
         let changed = changed?;
         let changed = resolve::assignment_cast(&self.cx(), changed, column.ty, &column.name)?.expr;
         assigned.parts.push(at);

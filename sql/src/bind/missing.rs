@@ -41,6 +41,11 @@ impl Nearest {
 impl Binder<'_> {
     /// 42703 for `name` or `table.name`, with the columns that are most like it.
     pub(crate) fn missing_column(&self, table: Option<&str>, name: &str, env: &Environment<'_>) -> BindError {
+        if matches!(name, "ctid" | "xmin" | "xmax" | "cmin" | "cmax")
+            && env.scope.columns().any(|column| column.name == common::row::TABLE_OID)
+        {
+            return BindError::unsupported(format!("the system column {name}"));
+        }
         let shown = table.map_or_else(|| format!("\"{name}\""), |table| format!("{table}.{name}"));
         let report = Report::new(SqlState::UNDEFINED_COLUMN, format!("column {shown} does not exist"));
         let mut nearest = Nearest { distance: DISTANCE_MAX + 1, found: Vec::new() };

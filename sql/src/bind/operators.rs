@@ -172,7 +172,7 @@ impl Binder<'_> {
         };
         let mut args = self.all(&left, env)?;
         args.extend(self.all(&right, env)?);
-        Ok(resolve::call(&self.cx(), "overlaps", args, false)?)
+        self.call_of_grammar("overlaps", args)
     }
 
     pub(crate) fn is_distinct(&self, left: &Tree, right: &Tree, negated: bool, env: &Environment<'_>) -> Result<TypedExpr> {
@@ -276,8 +276,10 @@ impl Binder<'_> {
         let constants = items.iter().filter(|item| !item.expr.any_column_refs()).count();
         let common = resolve::common_type(&cx, &all, "IN").ok().filter(|_| constants > 1 && !all.iter().all(TypedExpr::is_unknown));
         let decided = |item: TypedExpr| match common {
-            // Other numbers meet a real as doubles, but not in a list.
-            Some(ty) if item.is_unknown() || ty.scalar == Scalar::Float4 && !item.expr.any_column_refs() => {
+            // Other numbers meet a real as doubles, and a character(n) may make one of a text, but not in a list.
+            Some(ty)
+                if item.is_unknown() || (ty.scalar == Scalar::Float4 || ty.scalar.category() == 'S') && !item.expr.any_column_refs() =>
+            {
                 resolve::cast(&cx, item, ty.without_typmod(), CastContext::Implicit)
             }
             _ => Ok(item),
@@ -288,12 +290,11 @@ impl Binder<'_> {
 
     /// LIKE and ILIKE under their operators' names.
     pub(crate) fn like(&self, op: &str, value: &Tree, pattern: &Tree, escape: Option<&Tree>, env: &Environment<'_>) -> Result<TypedExpr> {
-        let cx = self.cx();
         let value = self.expression(value, env)?;
         let mut pattern = self.expression(pattern, env)?;
         if let Some(escape) = escape {
             let escape = self.expression(escape, env)?;
-            pattern = resolve::call(&cx, "like_escape", vec![pattern, escape], false)?;
+            pattern = self.call_of_grammar("like_escape", vec![pattern, escape])?;
         }
         self.operator(op, value, pattern)
     }
@@ -306,13 +307,12 @@ impl Binder<'_> {
         negated: bool,
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        let cx = self.cx();
         let value = self.expression(value, env)?;
         let mut args = vec![self.expression(pattern, env)?];
         if let Some(escape) = escape {
             args.push(self.expression(escape, env)?);
         }
-        let pattern = resolve::call(&cx, "similar_to_escape", args, false)?;
+        let pattern = self.call_of_grammar("similar_to_escape", args)?;
         self.operator(if negated { "!~" } else { "~" }, value, pattern)
     }
 
@@ -336,7 +336,7 @@ impl Binder<'_> {
 
     pub(crate) fn at_time_zone(&self, value: &Tree, zone: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
         let (value, zone) = (self.expression(value, env)?, self.expression(zone, env)?);
-        Ok(resolve::call(&self.cx(), "timezone", vec![zone, value], false)?)
+        self.call_of_grammar("timezone", vec![zone, value])
     }
 
     pub(crate) fn cast_to(&self, value: TypedExpr, ty: common::types::SqlType) -> Result<TypedExpr> {

@@ -65,6 +65,10 @@ impl Binder<'_> {
         let mut ctes = Ctes::of_clause(with, seen, outer);
         let mut arrays = Vec::new();
         for cte in std::mem::take(&mut ctes.queries) {
+            // Nothing else would find its faults.
+            if reads(query, &cte.name) == 0 {
+                self.cte_relation(&cte, &ctes)?;
+            }
             let shared = reads_again(query, &cte.name).then(|| self.cte_relation(&cte, &ctes)).transpose()?;
             let Some(relation) = shared.filter(|shared| is_volatile_plan(&shared.plan)) else {
                 ctes.queries.push(cte);
@@ -209,17 +213,19 @@ fn changes(body: &SetExpr) -> bool {
 
 /// Whether a query may read a relation more than once: it names it twice, or in a subquery that may run for each row.
 fn reads_again(whole: &Query, name: &str) -> bool {
-    fn reads(part: &impl Visit, name: &str) -> usize {
-        let mut count = 0;
-        let _: ControlFlow<()> = visit_relations(part, |relation| {
-            count += usize::from(relation.0.len() == 1 && relation.0[0].as_ident().is_some_and(|ident| folded(ident) == name));
-            ControlFlow::Continue(())
-        });
-        count
-    }
     let in_subquery = |tree: &Tree| match tree {
         Tree::Subquery(subquery) | Tree::Exists { subquery, .. } if reads(subquery, name) > 0 => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
     };
     reads(whole, name) > 1 || visit_expressions(whole, in_subquery).is_break()
+}
+
+/// How often a relation is named.
+fn reads(part: &impl Visit, name: &str) -> usize {
+    let mut count = 0;
+    let _: ControlFlow<()> = visit_relations(part, |relation| {
+        count += usize::from(relation.0.len() == 1 && relation.0[0].as_ident().is_some_and(|ident| folded(ident) == name));
+        ControlFlow::Continue(())
+    });
+    count
 }

@@ -39,9 +39,9 @@ pub(crate) fn row_scope(qualifier: &str, name: &str, info: &RelationInfo) -> Sco
 /// The tables of FROM or USING with their columns numbered as `from.<i>`.
 pub(crate) fn from_scope(tables: &[ScopeTable]) -> Vec<ScopeTable> {
     let mut tables = tables.to_vec();
-    for (at, column) in tables.iter_mut().flat_map(|t| &mut t.columns).enumerate() {
+    for (at, column) in tables.iter_mut().flat_map(|t| t.columns.iter_mut().chain(&mut t.system)).enumerate() {
         let place = Expr::Column(Column::new(Some(TableReference::bare("from")), at.to_string()));
-        column.value = TypedExpr::new(place, column.value.ty);
+        column.value = TypedExpr::new(place, column.value.ty).collated(column.value.collation);
     }
     tables
 }
@@ -69,7 +69,7 @@ impl Binder<'_> {
         let Some(items) = items else { return Ok(None) };
         let env = Environment::new(scope, None, ctes, "RETURNING");
         let outputs = self.select_list(items, &env)?;
-        let from_types: Vec<SqlType> = from.iter().flat_map(|t| &t.columns).map(|c| c.value.ty).collect();
+        let from_types: Vec<SqlType> = from.iter().flat_map(|t| t.columns.iter().chain(&t.system)).map(|c| c.value.ty).collect();
         let mut expressions = Vec::with_capacity(outputs.len());
         let mut columns = Vec::with_capacity(outputs.len());
         for output in outputs {

@@ -23,7 +23,7 @@ use crate::schema::ColumnInfo;
 use crate::subscript_targets::Step;
 
 /// The system column of a FROM item that is NULL where an outer join has no row of it.
-const PRESENT: &str = "\u{1}present";
+pub(super) const PRESENT: &str = "\u{1}present";
 
 /// Whether outer joins tell a missing row from a row of NULLs. That takes a column, and few statements look: these are bound a second time.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]

@@ -1,6 +1,6 @@
 //! One SELECT.
 //!
-//! The order of the steps: FROM, WHERE, then the select list, HAVING and ORDER BY are bound over the rows; what they hold of aggregates, window
+//! The order of the steps: FROM, then the select list, WHERE, HAVING and ORDER BY are bound over the rows; what they hold of aggregates, window
 //! functions and set-returning functions is collected; grouping, windows and unnesting are put on the plan; the bound expressions are rewritten
 //! to read their results; and the projection, DISTINCT and the sort end it.
 
@@ -95,11 +95,6 @@ impl Binder<'_> {
         reject_foreign_clauses(select)?;
         let source = self.sources(&select.from, outer, ctes)?;
         let (mut plan, collected) = self.with_row_order(select, source.plan)?;
-        if let Some(condition) = &select.selection {
-            let env = Environment::new(&source.scope, outer, ctes, "WHERE").filtering();
-            let predicate = self.condition(condition, &env, "WHERE")?;
-            plan = filter(plan, predicate)?;
-        }
         let named_windows = self.named_windows(&select.named_window)?;
         let env = Environment {
             collected: Some(&collected),
@@ -109,8 +104,12 @@ impl Binder<'_> {
             named_windows: &named_windows,
             ..Environment::new(&source.scope, outer, ctes, "SELECT")
         };
-        let mut parts = self.expressions(select, order, &env)?;
-        let grouping = self.grouping(select, &parts.outputs, &env)?;
+        let outputs = self.select_list(&select.projection, &env)?;
+        if let Some(condition) = &select.selection {
+            plan = filter(plan, self.condition(condition, &Environment::new(&source.scope, outer, ctes, "WHERE").filtering(), "WHERE")?)?;
+        }
+        let mut parts = self.expressions(select, outputs, order, &env)?;
+        let grouping = self.grouping(select, &mut parts.outputs, &env)?;
         self.check_windows(&env)?;
         let is_grouped = grouping.is_some() || parts.having.is_some() || !collected.aggregates.borrow().is_empty();
         (parts.windows, parts.sets, parts.exported) = (collected.windows.take(), collected.sets.take(), collected.exported.take());
@@ -186,9 +185,13 @@ impl Binder<'_> {
         Ok((numbered.unwrap_or(plan), Collected { row_order, has_groups, ..Collected::default() }))
     }
 
-    /// Binds select list, ORDER BY, DISTINCT ON and HAVING over the rows of FROM.
-    fn expressions(&self, select: &Select, order: Option<&OrderBy>, env: &Environment<'_>) -> Result<Expressions> {
-        let outputs = self.select_list(&select.projection, env)?;
+    /// Binds HAVING, ORDER BY and DISTINCT ON over the rows of FROM.
+    fn expressions(&self, select: &Select, outputs: Vec<Output>, order: Option<&OrderBy>, env: &Environment<'_>) -> Result<Expressions> {
+        let having = select
+            .having
+            .as_ref()
+            .map(|tree| self.condition(tree, &env.inside("HAVING", true, false).filtering(), "HAVING"))
+            .transpose()?;
         if let Some(DistinctTree::Distinct) = &select.distinct {
             for (at, output) in outputs.iter().enumerate() {
                 resolve::check_equality(output.value.ty).map_err(|error| match select.projection.get(at) {
@@ -222,14 +225,6 @@ impl Binder<'_> {
                 });
             }
         }
-        let having = match &select.having {
-            None => None,
-            Some(tree) => {
-                let inside = env.inside("HAVING", true, false).filtering();
-                let condition = self.condition(tree, &inside, "HAVING")?;
-                Some(condition)
-            }
-        };
         Ok(Expressions { outputs, order: items, distinct_on, having, windows: Vec::new(), sets: Vec::new(), exported: Vec::new() })
     }
 
@@ -288,7 +283,7 @@ impl Binder<'_> {
                 SelectItem::ExprWithAliases { .. } => return Err(BindError::unsupported("several names for one column")),
                 SelectItem::UnnamedExpr(tree) => match super::rows::starred(tree) {
                     Some(row) => outputs.extend(row_outputs(&self.expression(&row, env)?)?),
-                    None => outputs.push(self.output(tree, super::output_name::of(tree), env)?),
+                    None => outputs.push(named_by_subquery(self.output(tree, super::output_name::of(tree), env)?)),
                 },
                 SelectItem::ExprWithAlias { expr, alias } => outputs.push(self.output(expr, folded(alias), env)?),
             }
@@ -378,6 +373,15 @@ impl Expressions {
 pub(crate) const WINDOW: &str = "\u{1}w";
 pub(crate) const SET: &str = "\u{1}s";
 
+/// A subquery goes by its column's name, which the text does not tell where that is a star.
+fn named_by_subquery(output: Output) -> Output {
+    let (Expr::ScalarSubquery(query), "?column?") = (&output.value.expr, &*output.name) else { return output };
+    match query.subquery.schema().field(0).name().split_once(functions::typed_expr::PLAN_NAME_SEPARATOR) {
+        Some((name, _)) if !name.is_empty() => Output { name: name.to_owned(), ..output },
+        _ => output,
+    }
+}
+
 /// The columns of a row as output columns.
 pub(super) fn row_outputs(row: &TypedExpr) -> Result<Vec<Output>> {
     Ok(super::rows::fields(row)?.into_iter().map(|(name, value)| Output { name, value, origin: None }).collect())
@@ -449,9 +453,11 @@ pub(crate) fn missing_from(table: &str) -> BindError {
 }
 
 fn reject_foreign_clauses(select: &Select) -> Result<()> {
+    if select.into.is_some() {
+        return Err(BindError::new(SqlState::SYNTAX_ERROR, "SELECT ... INTO is not allowed here"));
+    }
     let foreign = [
         (select.top.is_some(), "TOP"),
-        (select.into.is_some(), "SELECT INTO"),
         (!select.lateral_views.is_empty(), "LATERAL VIEW"),
         (select.prewhere.is_some(), "PREWHERE"),
         (!select.connect_by.is_empty(), "CONNECT BY"),

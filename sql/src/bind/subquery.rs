@@ -232,7 +232,14 @@ impl Binder<'_> {
 
     /// `ARRAY(SELECT …)`.
     pub(crate) fn array_subquery(&self, query: &Query, env: &Environment<'_>) -> Result<TypedExpr> {
-        self.array_of_rows(self.subquery(query, env)?)
+        let relation = self.subquery(query, env)?;
+        let element = Self::one_column(&relation)?.ty;
+        if element.is_domain_over_arrays() {
+            return Err(BindError::unsupported("ARRAY of a query of a domain over arrays"));
+        }
+        let mut array = self.array_of_rows(relation)?;
+        array.ty.typmod = element.typmod.max(-1);
+        Ok(array)
     }
 
     /// The values of a query's one column.

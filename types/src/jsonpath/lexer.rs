@@ -15,6 +15,8 @@ pub(super) enum Token {
     Number(String),
     /// `$name`
     Variable(String),
+    /// What is no token: an error when the parser comes so far.
+    Fault(ValueError),
     End,
 }
 
@@ -29,32 +31,39 @@ const SPECIAL: &str = "?%$.[]{}()|&!=<>@#,*:-+/\"";
 
 /// 42601 at a token.
 pub(super) fn syntax_error(near: &str) -> ValueError {
-    let message = if near.is_empty() {
-        "syntax error at end of jsonpath input".to_owned()
-    } else {
-        format!("syntax error at or near \"{near}\" of jsonpath input")
-    };
-    ValueError::new(SqlState::SYNTAX_ERROR, message)
+    error_at("syntax error", near)
 }
 
-/// All tokens, with the text of each for error messages; the last is [`Token::End`].
-pub(super) fn tokens(text: &str) -> Result<Vec<(Token, String)>, ValueError> {
-    let mut out = Vec::new();
-    let mut rest = text;
-    loop {
-        rest = rest.trim_start_matches([' ', '\t', '\n', '\r', '\x0c']);
-        if let Some(comment) = rest.strip_prefix("/*") {
-            let end = comment.find("*/").ok_or_else(|| ValueError::new(SqlState::SYNTAX_ERROR, "unexpected end of comment"))?;
-            rest = &comment[end + 2..];
-            continue;
-        }
-        let Some(first) = rest.chars().next() else { break };
-        let (token, length) = token(rest, first)?;
-        out.push((token, rest[..length].to_owned()));
-        rest = &rest[length..];
+fn error_at(what: &str, near: &str) -> ValueError {
+    let place = if near.is_empty() { "end".to_owned() } else { format!("or near \"{near}\"") };
+    ValueError::new(SqlState::SYNTAX_ERROR, format!("{what} at {place} of jsonpath input"))
+}
+
+/// All tokens, each with what an error at it shows; the last is [`Token::End`].
+pub(super) fn tokens(text: &str) -> Vec<(Token, String)> {
+    let (mut out, mut rest) = (Vec::new(), text.trim_ascii_start());
+    while let Some(first) = rest.chars().next() {
+        let found = match rest.strip_prefix("/*").map(|comment| comment.split_once("*/")) {
+            Some(Some((_, behind))) => {
+                rest = behind.trim_ascii_start();
+                continue;
+            }
+            Some(None) => Err(error_at("unexpected end of comment", "")),
+            None => token(rest, first),
+        };
+        let (token, length) = found.unwrap_or_else(|error| (Token::Fault(error), rest.len()));
+        let (own, behind) = rest.split_at(length);
+        rest = behind.trim_ascii_start();
+        // PostgreSQL shows what it has read last: the blanks behind a word, the quote that ends a string.
+        let shown = match token {
+            Token::Word(_) => &behind[..behind.len() - rest.len()],
+            _ if own.ends_with('"') => "\"",
+            _ => own,
+        };
+        out.push((token, shown.to_owned()));
     }
     out.push((Token::End, String::new()));
-    Ok(out)
+    out
 }
 
 fn token(rest: &str, first: char) -> Result<(Token, usize), ValueError> {
@@ -76,17 +85,16 @@ fn token(rest: &str, first: char) -> Result<(Token, usize), ValueError> {
     }
     let number = number_length(rest);
     if number > 0 {
-        let after = rest[number..].chars().next();
-        if after.is_some_and(|c| is_word(c) || c == '_') {
-            return Err(ValueError::new(
-                SqlState::SYNTAX_ERROR,
-                format!(
-                    "trailing junk after numeric literal at or near \"{}\" of jsonpath input",
-                    &rest[..number + after.map_or(0, char::len_utf8)]
-                ),
-            ));
+        // The longest reading counts, which may be that as a word.
+        let junk = rest[number..].chars().next().filter(|c| is_word(*c) && *c != '\\').map(|c| number + c.len_utf8());
+        match (junk, &rest.as_bytes()[number..]) {
+            (None, _) => return Ok((Token::Number(rest[..number].to_owned()), number)),
+            (_, [b'e' | b'E', b'+' | b'-', ..]) => return Err(error_at("invalid numeric literal", &rest[..number + 2])),
+            (Some(end), _) if rest.find(|c| !is_word(c)).unwrap_or(rest.len()) <= end => {
+                return Err(error_at("trailing junk after numeric literal", &rest[..end]));
+            }
+            _ => {}
         }
-        return Ok((Token::Number(rest[..number].to_owned()), number));
     }
     if let Some(sign) = SIGNS.iter().find(|sign| rest.starts_with(**sign)) {
         return Ok((Token::Sign(sign), sign.len()));
@@ -159,37 +167,51 @@ fn string(text: &str) -> Result<(String, usize), ValueError> {
 
 /// Appends what an escape stands for; answers its length.
 fn escape(text: &str, out: &mut String) -> Result<usize, ValueError> {
-    let invalid = || ValueError::new(SqlState::SYNTAX_ERROR, format!("invalid escape sequence at or near \"{text}\" of jsonpath input"));
-    let c = text[1..].chars().next().ok_or_else(invalid)?;
-    let (code, length) = match c {
-        'x' => (text.get(2..4), 4),
-        'u' if text[2..].starts_with('{') => {
-            let end = text.find('}').ok_or_else(invalid)?;
-            (text.get(3..end), end + 1)
-        }
-        'u' => (text.get(2..6), 6),
-        other => {
-            out.push(match other {
-                'b' => '\u{8}',
-                'f' => '\u{c}',
-                'n' => '\n',
-                'r' => '\r',
-                't' => '\t',
-                'v' => '\u{b}',
-                other => other,
-            });
-            return Ok(1 + other.len_utf8());
-        }
+    let c = text[1..].chars().next().ok_or_else(|| error_at("unexpected end after backslash", "\\"))?;
+    let refused = |sqlstate, message: &str, detail: &str| {
+        Err(ValueError::Other { sqlstate, message: message.to_owned(), detail: Some(detail.to_owned()), hint: None })
     };
-    let number = |digits: &str| u32::from_str_radix(digits, 16).ok();
-    let code = code.and_then(number).ok_or_else(invalid)?;
-    if (0xd800..0xdc00).contains(&code) {
-        // The first half of a pair.
-        let low = text.get(length..length + 6).filter(|low| low.starts_with("\\u")).and_then(|low| number(&low[2..]));
-        let low = low.filter(|low| (0xdc00..0xe000).contains(low)).ok_or_else(invalid)?;
-        out.push(char::from_u32(0x10000 + ((code - 0xd800) << 10) + (low - 0xdc00)).ok_or_else(invalid)?);
-        return Ok(length + 6);
+    let unpaired = |detail| refused(SqlState::INVALID_TEXT_REPRESENTATION, "invalid input syntax for type jsonpath", detail);
+    let (mut code, mut length) = match c {
+        'x' | 'u' => code_point(text)?,
+        'b' => (8, 2),
+        't' => (9, 2),
+        'n' => (10, 2),
+        'v' => (11, 2),
+        'f' => (12, 2),
+        'r' => (13, 2),
+        other => (other.into(), 1 + other.len_utf8()),
+    };
+    if (0xd800..0xdc00).contains(&code) && text[length..].starts_with("\\u") {
+        match code_point(&text[length..])? {
+            (0xd800..0xdc00, _) => return unpaired("Unicode high surrogate must not follow a high surrogate."),
+            (low @ 0xdc00..0xe000, more) => (code, length) = (0x10000 + ((code - 0xd800) << 10) + (low - 0xdc00), length + more),
+            _ => {}
+        }
     }
-    out.push(char::from_u32(code).filter(|c| *c != '\0').ok_or_else(invalid)?);
+    match code {
+        0 => {
+            return refused(
+                SqlState::UNTRANSLATABLE_CHARACTER,
+                "unsupported Unicode escape sequence",
+                "\\u0000 cannot be converted to text.",
+            );
+        }
+        0xd800..0xe000 => return unpaired("Unicode low surrogate must follow a high surrogate."),
+        _ => out.push(char::from_u32(code).ok_or_else(|| ValueError::new(SqlState::SYNTAX_ERROR, "invalid Unicode code point"))?),
+    }
     Ok(length)
+}
+
+/// `\xNN`, `\uNNNN` or `\u{N…}`, and its length.
+fn code_point(text: &str) -> Result<(u32, usize), ValueError> {
+    let (start, digits, close, what) = match text.as_bytes() {
+        [_, b'x', ..] => (2, 2..=2, "", "invalid hex character sequence"),
+        [_, _, b'{', ..] => (3, 1..=6, "}", "invalid unicode sequence"),
+        _ => (2, 4..=4, "", "invalid unicode sequence"),
+    };
+    let end = start + text[start..].bytes().take(*digits.end()).take_while(u8::is_ascii_hexdigit).count();
+    let code =
+        u32::from_str_radix(&text[start..end], 16).ok().filter(|_| digits.contains(&(end - start)) && text[end..].starts_with(close));
+    code.map(|code| (code, end + close.len())).ok_or_else(|| error_at(what, &text[..end]))
 }

@@ -15,7 +15,7 @@ use crate::text_input::parse_numeric;
 const DEPTH_MAX: usize = 100;
 
 pub(super) fn parse(text: &str) -> Result<Path, ValueError> {
-    let mut parser = Parser { tokens: tokens(text)?, at: 0, depth: 0, in_subscript: 0, in_filter: 0 };
+    let mut parser = Parser { tokens: tokens(text), at: 0, depth: 0, in_subscript: 0, in_filter: 0 };
     if parser.peek() == &Token::End {
         return Err(ValueError::syntax("jsonpath", text));
     }
@@ -46,8 +46,7 @@ impl Parser {
 
     fn unexpected(&self) -> ValueError {
         match &self.tokens[self.at] {
-            // PostgreSQL has gone past a bare word when it reports, and shows nothing.
-            (Token::Word(_), _) => syntax_error(""),
+            (Token::Fault(error), _) => error.clone(),
             (_, text) => syntax_error(text),
         }
     }
@@ -399,11 +398,11 @@ fn is_condition(chain: &Chain) -> bool {
 /// The flags in the order in which they print, each once.
 fn canonical_flags(flags: &str) -> Result<String, ValueError> {
     for flag in flags.chars() {
-        if flag == 'x' {
+        if flag == 'x' && !flags.contains('q') {
             let message = "XQuery \"x\" flag (expanded regular expressions) is not implemented";
             return Err(ValueError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        if !"ismq".contains(flag) {
+        if !"ismxq".contains(flag) {
             return Err(ValueError::Other {
                 sqlstate: SqlState::SYNTAX_ERROR,
                 message: "invalid input syntax for type jsonpath".to_owned(),
@@ -412,7 +411,7 @@ fn canonical_flags(flags: &str) -> Result<String, ValueError> {
             });
         }
     }
-    Ok("ismq".chars().filter(|flag| flags.contains(*flag)).collect())
+    Ok("ismxq".chars().filter(|flag| flags.contains(*flag)).collect())
 }
 
 fn compile(pattern: &str, flags: &str) -> Result<Regex, ValueError> {

@@ -3,7 +3,7 @@
 use catalog::objects::Table;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
-use functions::context::CatalogLookup;
+use types::object_names::ObjectNames;
 
 use super::super::context::SystemContext;
 use super::super::objects;

@@ -6,7 +6,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use functions::context::CatalogLookup;
+use types::object_names::ObjectNames;
 
 use super::super::context::SystemContext;
 use super::super::objects;
@@ -45,6 +45,40 @@ pub(super) fn identify(system: &SystemContext, args: &Arguments<'_>) -> Result<D
     let unknown = || Report::internal(format!("unrecognized object class: {}", class.0));
     let class = definitions::by_oid(class).ok_or_else(unknown)?.name;
     Ok(identity(system, class, object, number).map_or_else(|| missing(class), Identity::into_row))
+}
+
+/// Answers `pg_identify_object_as_address(class, object, number)`: the identity, taken apart.
+pub(super) fn identify_as_address(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {
+    let Datum::Array(row) = identify(system, args)? else { return Ok(Datum::Null) };
+    let [Datum::Text(kind), _, _, Datum::Text(identity)] = &row[..] else { return Ok(Datum::Array(row[..3].to_vec().into())) };
+    let (names, arguments) = match (kind.as_str(), &outside_of_quotes(identity, " on ")[..]) {
+        ("type", _) => (vec![identity.clone()], Vec::new()),
+        ("domain constraint", [name, domain]) => (vec![domain.clone()], names::split(name)?),
+        ("cast", _) => {
+            let mut types = outside_of_quotes(identity.trim_matches(['(', ')']), " AS ");
+            let target = types.pop();
+            (types, target.into_iter().collect())
+        }
+        (_, [name, table]) => ([names::split(table)?, names::split(name)?].concat(), Vec::new()),
+        _ => match &outside_of_quotes(identity.trim_start_matches("for ").trim_end_matches(')'), "(")[..] {
+            [function, types] => (names::split(function)?, outside_of_quotes(types, ",")),
+            name => (names::split(&name.concat())?, Vec::new()),
+        },
+    };
+    let texts = |texts: Vec<String>| Datum::Array(texts.into_iter().map(Datum::Text).collect());
+    Ok(Datum::Array(vec![Datum::Text(kind.clone()), texts(names), texts(arguments)].into()))
+}
+
+/// What stands between the separators that are in no quoted name.
+fn outside_of_quotes(text: &str, separator: &str) -> Vec<String> {
+    let mut parts: Vec<String> = Vec::new();
+    for part in text.split_terminator(separator) {
+        match parts.last_mut().filter(|last| last.matches('"').count() % 2 == 1) {
+            Some(last) => last.extend([separator, part]),
+            None => parts.push(part.to_owned()),
+        }
+    }
+    parts
 }
 
 /// Of an object that is gone its kind is known.
