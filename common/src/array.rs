@@ -54,6 +54,11 @@ impl Array {
         &self.dimensions
     }
 
+    /// What orders arrays of the same elements and as many dimensions: their lengths, then their lower bounds.
+    pub fn shape(&self) -> impl Iterator<Item = i32> {
+        self.dimensions.iter().map(|dimension| dimension.length).chain(self.dimensions.iter().map(|dimension| dimension.lower))
+    }
+
     /// The elements in row-major order.
     pub fn into_elements(self) -> Vec<Datum> {
         self.elements

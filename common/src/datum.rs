@@ -68,7 +68,7 @@ impl Datum {
             (Self::Array(a), Self::Array(b)) => {
                 let by_element = a.iter().zip(b.iter()).map(|(x, y)| x.sql_cmp(y)).find(|o| o.is_ne());
                 let shape = |array: &Array| (array.len(), array.dimensions().len());
-                by_element.unwrap_or_else(|| shape(a).cmp(&shape(b)).then_with(|| a.dimensions().cmp(b.dimensions())))
+                by_element.unwrap_or_else(|| shape(a).cmp(&shape(b)).then_with(|| a.shape().cmp(b.shape())))
             }
             _ => self.variant().cmp(&other.variant()),
         }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use common::array::Array;
+use common::array::{Array, DIMENSIONS_MAX};
 use common::columns::cell;
 use common::datum::Datum;
 use common::types::{Scalar, SqlType};
@@ -109,6 +109,10 @@ pub fn subscript(cx: &ExprContext<'_>, value: TypedExpr, subscripts: Vec<Subscri
         return figure_parts::part(cx, value, &subscripts, part);
     }
     let array = subscriptable(value)?;
+    if subscripts.len() > DIMENSIONS_MAX {
+        let message = format!("number of array dimensions ({}) exceeds the maximum allowed ({DIMENSIONS_MAX})", subscripts.len());
+        return Err(FunctionError::WrongUse { sqlstate: common::sqlstate::SqlState::PROGRAM_LIMIT_EXCEEDED, message });
+    }
     let (ty, collation) = (array.ty, array.collation);
     if let Some(indexes) = indexes(&subscripts) {
         let element = ty.element();

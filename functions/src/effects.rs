@@ -30,6 +30,11 @@ pub fn names_objects(function: &ScalarUDF) -> bool {
     function.inner().downcast_ref::<LiftedFunction>().is_some_and(LiftedFunction::names_objects)
 }
 
+/// Whether an expression calls a function that waits: only a plan computes these.
+pub fn waits(expr: &Expr) -> bool {
+    has_part(expr, |part| matches!(part, Expr::ScalarFunction(call) if call.func.as_async().is_some()))
+}
+
 /// The subquery that an expression is.
 pub fn subquery_of(expr: &Expr) -> Option<&Subquery> {
     match expr {

@@ -89,7 +89,9 @@ pub(crate) fn order_key(expr: TypedExpr) -> Option<TypedExpr> {
     }
     Some(match expr.ty.scalar {
         scalar if is_unordered(scalar) => return None,
-        scalar if expr.ty.is_array || scalar.is_row() || scalar == Scalar::Jsonb => keyed(VALUE_KEY, expr, Scalar::Bytea),
+        scalar if expr.ty.is_array || scalar.is_row() || matches!(scalar, Scalar::Jsonb | Scalar::Char) => {
+            keyed(VALUE_KEY, expr, Scalar::Bytea)
+        }
         Scalar::Range(kind) | Scalar::Multirange(kind) if !kind.is_own_key() => keyed(VALUE_KEY, expr, Scalar::Bytea),
         Scalar::Float4 | Scalar::Float8 if is_plain_float(&expr) => expr,
         Scalar::Float4 => keyed("float_key(float4) float4", expr, Scalar::Float4),
@@ -150,7 +152,8 @@ pub fn group_key_expr(cx: &ExprContext<'_>, expr: TypedExpr) -> Result<TypedExpr
         return Ok(collated_key(expr, rules));
     }
     // All values of character(n) end with as many blanks as they need.
-    let is_own_key = if ty.is_array { has_one_form(ty.scalar) } else { ty.scalar == Scalar::Bpchar && ty.typmod >= 0 };
+    let is_own_key =
+        if ty.is_array { has_one_form(ty.scalar) } else { ty.scalar == Scalar::Char || ty.scalar == Scalar::Bpchar && ty.typmod >= 0 };
     // A collation that keeps different texts apart does not matter here.
     let expr = TypedExpr { collation: Derivation::Default, ..expr };
     if is_own_key { Ok(expr) } else { order_key(expr).ok_or(FunctionError::Incomparable(ty)) }
@@ -258,6 +261,7 @@ pub(crate) fn write_key_by(value: &Datum, ty: SqlType, collation: Option<Collati
             out.extend_from_slice(&form[..Numeric::sortable_prefix_len(&form)]);
         }
         Datum::Text(v) if ty.scalar == Scalar::Jsonb => json_key::encode(v, out).ok_or_else(|| ValueError::syntax("jsonb", v.as_str()))?,
+        Datum::Text(v) if ty.scalar == Scalar::Char => out.push(types::text_input::byte_of_char(v)),
         Datum::Text(v) => write_text(if ty.scalar == Scalar::Bpchar { v.trim_end_matches(' ') } else { v }, collation, out)?,
         Datum::Bytea(v) if let Some(kind) = ty.scalar.range_kind() => {
             let bound = |bytes: &[u8], out: &mut Vec<u8>| {
@@ -285,9 +289,8 @@ pub(crate) fn write_key_by(value: &Datum, ty: SqlType, collation: Option<Collati
             }
             out.push(0);
             out.push(elements.dimensions().len() as u8);
-            for dimension in elements.dimensions() {
-                out.extend_from_slice(&(dimension.length.cast_unsigned() ^ (1 << 31)).to_be_bytes());
-                out.extend_from_slice(&(dimension.lower.cast_unsigned() ^ (1 << 31)).to_be_bytes());
+            for number in elements.shape() {
+                out.extend_from_slice(&(number.cast_unsigned() ^ (1 << 31)).to_be_bytes());
             }
         }
     }

@@ -293,11 +293,14 @@ impl AsyncScalarUDFImpl for LiftedFunction {
             Body::Ask => return self.ask(&args).await,
             _ => return self.invoke_with_args(args),
         };
-        for row in 0..args.number_rows {
-            let pause = self.pause(body, &args, row)?;
-            tokio::time::sleep(pause).await;
+        let mut results = vec![Datum::Null; args.number_rows];
+        for (row, result) in results.iter_mut().enumerate() {
+            if let Some(pause) = self.pause(body, &args, row)? {
+                tokio::time::sleep(pause).await;
+                *result = Datum::VOID;
+            }
         }
-        Ok(ColumnarValue::Array(array_from(self.result, &vec![Datum::VOID; args.number_rows]).map_err(raise_row)?))
+        Ok(ColumnarValue::Array(array_from(self.result, &results).map_err(raise_row)?))
     }
 }
 
@@ -359,12 +362,12 @@ impl LiftedFunction {
     }
 
     /// How long a row waits: not at all for NULL.
-    fn pause(&self, body: WaitFn, args: &ScalarFunctionArgs, row: usize) -> DataFusionResult<Duration> {
+    fn pause(&self, body: WaitFn, args: &ScalarFunctionArgs, row: usize) -> DataFusionResult<Option<Duration>> {
         let values = self.row_values(args, row)?;
         if self.definition.strict && values.iter().any(Datum::is_null) {
-            return Ok(Duration::ZERO);
+            return Ok(None);
         }
         let call = self.call(&args.config_options);
-        body(&Args { values: &values, call: &call }).map_err(raise)
+        body(&Args { values: &values, call: &call }).map(Some).map_err(raise)
     }
 }

@@ -117,6 +117,7 @@ fn comparable(build: &Build<'_>, left: TypedExpr, right: TypedExpr, op: Operator
             let (left, right) = decimals::comparable(left, right);
             keyed(left, right)
         }
+        Scalar::Char if is_equality => Ok((left, right)),
         Scalar::Bpchar if is_equality => match padded(&left, &right) {
             Some(pair) => Ok(pair),
             None => keyed(left, right),

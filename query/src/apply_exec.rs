@@ -34,6 +34,7 @@ use crate::call_order::compute_values;
 use crate::errors::raise;
 use crate::recursion::scan_of_task;
 use crate::short_circuit::guard_operands;
+use crate::waiting_calls::lower_waiting_calls;
 
 /// Dependent plans that run at the same time.
 const RUNNING_MAX: usize = 8;
@@ -482,7 +483,12 @@ impl fmt::Debug for QueryPlanner {
 #[async_trait::async_trait]
 impl datafusion::execution::context::QueryPlanner for QueryPlanner {
     async fn create_physical_plan(&self, plan: &LogicalPlan, session: &dyn Session) -> Result<Arc<dyn ExecutionPlan>> {
-        let last_steps = |node| guard_operands(node)?.transform_data(scan_of_task)?.transform_data(|node| compute_values(node, session));
+        let last_steps = |node| {
+            lower_waiting_calls(node)?
+                .transform_data(guard_operands)?
+                .transform_data(scan_of_task)?
+                .transform_data(|node| compute_values(node, session))
+        };
         let plan = seal(plan.clone())?.transform_up_with_subqueries(last_steps)?.data;
         self.planner.create_physical_plan(&plan, session).await
     }

@@ -50,4 +50,5 @@ mod simplify;
 pub mod stored_expression;
 pub mod table;
 pub mod table_tree;
+mod waiting_calls;
 mod yielding;

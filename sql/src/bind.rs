@@ -464,7 +464,7 @@ pub(crate) fn plan_name(name: &str, unique: &str) -> String {
     format!("{name}{}{unique}", functions::typed_expr::PLAN_NAME_SEPARATOR)
 }
 
-/// Whether an expression must be computed by a plan: it has a subquery, or calls a function that a user made.
+/// Whether an expression must be computed by a plan: it has a subquery, or calls a function that waits or that a user made.
 pub(crate) fn needs_plan(expr: &Expr) -> bool {
-    has_subquery(expr) || functions::routines::has_call(expr)
+    functions::effects::waits(expr) || has_subquery(expr) || functions::routines::has_call(expr)
 }

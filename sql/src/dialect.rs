@@ -21,12 +21,14 @@ pub(crate) struct PartitaDialect {
     /// Where brackets open around a query that begins with a bracket of its own, as in `((SELECT 1) UNION SELECT 2)`: as an expression begins, the parser
     /// would take the inner one for all of it.
     query_brackets: Vec<Location>,
+    /// Where they open around values of which the first begins with a subquery.
+    list_brackets: Vec<Location>,
 }
 
 impl PartitaDialect {
     /// For these tokens.
     pub(crate) fn of(tokens: &[TokenWithSpan]) -> Self {
-        let mut query_brackets = Vec::new();
+        let (mut query_brackets, mut list_brackets) = (Vec::new(), Vec::new());
         // Of each open bracket: where it is, whether another stands before it, and whether a query begins in it.
         let mut open: Vec<(Location, bool, bool)> = Vec::new();
         let mut before = None;
@@ -35,9 +37,10 @@ impl PartitaDialect {
             let keyword = if let Token::Word(word) = &token.token { word.keyword } else { Keyword::NoKeyword };
             let is_bracketed = before == Some(&Token::LParen);
             if let (Some((_, true, true)), Some((around, ..))) = (closed.take(), open.last())
-                && continues_query(keyword)
+                && token.token != Token::RParen
+                && keyword != Keyword::FOR
             {
-                query_brackets.push(*around);
+                if continues_query(keyword) { &mut query_brackets } else { &mut list_brackets }.push(*around);
             }
             match token.token {
                 Token::LParen => open.push((token.span.start, is_bracketed, false)),
@@ -57,7 +60,7 @@ impl PartitaDialect {
             }
             before = Some(&token.token);
         }
-        Self { query_brackets, ..Self::default() }
+        Self { query_brackets, list_brackets, ..Self::default() }
     }
 }
 
@@ -175,6 +178,15 @@ impl Dialect for PartitaDialect {
         if parser.parse_keyword(Keyword::COLLATE) {
             let collated = |collation| Expr::Collate { expr: Box::new(expr.clone()), collation };
             return Some(parser.parse_object_name(false).map(collated));
+        }
+        // The parser would take a list that begins with a subquery for that subquery.
+        let negated = is_keyword(parser, 0, Keyword::NOT);
+        if is_keyword(parser, negated.into(), Keyword::IN)
+            && self.list_brackets.contains(&parser.peek_nth_token_ref(usize::from(negated) + 1).span.start)
+        {
+            while parser.next_token().token != Token::LParen {}
+            let list = parser.parse_comma_separated(Parser::parse_expr).and_then(|list| parser.expect_token(&Token::RParen).map(|_| list));
+            return Some(list.map(|list| Expr::InList { expr: Box::new(expr.clone()), list, negated }));
         }
         if let Some(between) = between_symmetric(parser, expr) {
             return Some(between);

@@ -25,7 +25,7 @@ const NEXT: char = '\u{2}';
 
 /// Puts the clauses of a statement into names.
 pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
-    if !tokens.iter().any(|token| is_keyword(token, Keyword::RECURSIVE)) {
+    if !tokens.iter().any(|token| is_keyword(token, Keyword::WITH)) {
         return;
     }
     let mut at = 0;
@@ -75,6 +75,12 @@ impl Reader<'_> {
         }
     }
 
+    fn text_before(&mut self, keyword: Keyword) -> Option<String> {
+        let start = self.at;
+        self.at += self.tokens[start..].iter().position(|token| is_keyword(token, keyword))?;
+        Some(self.tokens[start..self.at].iter().map(crate::token_cursor::written).collect())
+    }
+
     fn names(&mut self) -> Option<Vec<String>> {
         let mut names = vec![self.name()?];
         loop {
@@ -110,8 +116,8 @@ fn clauses(tokens: &[TokenWithSpan], start: usize) -> Option<(String, usize)> {
         let mark = reader.accepts(&["SET"]).then(|| reader.name()).flatten()?;
         let (mut found, mut otherwise) = ("true".to_owned(), "false".to_owned());
         if reader.accepts(&["TO"]) {
-            found = reader.next()?.to_string();
-            otherwise = reader.accepts(&["DEFAULT"]).then(|| reader.next().map(ToString::to_string)).flatten()?;
+            found = reader.text_before(Keyword::DEFAULT)?;
+            otherwise = reader.accepts(&["DEFAULT"]).then(|| reader.text_before(Keyword::USING)).flatten()?;
         }
         let path = reader.accepts(&["USING"]).then(|| reader.name()).flatten()?;
         let fields: Vec<String> = ["cycle".to_owned(), mark, found, otherwise, path].into_iter().chain(columns).collect();
@@ -131,6 +137,7 @@ pub(crate) fn expand(statement: &mut Statement) -> Result<(), Report> {
             for cte in &mut with.cte_tables {
                 let Some(name) = cte.from.take() else { continue };
                 let expanded = match name.value.strip_prefix(MARK) {
+                    Some(_) if !with.recursive => Err(not_recursive()),
                     Some(clauses) => expand_query(cte, clauses),
                     None => Err(Report::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"from\"")),
                 };

@@ -31,4 +31,21 @@ CREATE TABLE heap (x int, y int, z int);
 
 INSERT INTO heap VALUES (1, 2, 3), (NULL, NULL, NULL), (1, 2, 3), (3, NULL, 0), (2, 2, 1);
 
-CREATE TABLE vacant (x int PRIMARY KEY, y int, z int)
+CREATE TABLE vacant (x int PRIMARY KEY, y int, z int);
+
+CREATE TYPE pair AS (a numeric(4,1), b char(3));
+
+CREATE TYPE span AS RANGE (subtype = interval);
+
+CREATE DOMAIN positive AS int CHECK (VALUE > 0);
+
+CREATE DOMAIN code AS varchar(3) COLLATE "en-x-icu";
+
+CREATE DOMAIN numbers AS int[];
+
+CREATE TABLE made (id int PRIMARY KEY, p pair, ps pair[], s span, ss span_multirange, n positive, ns positive[], c code, nn numbers[], t regtype, ts regtype[]);
+
+INSERT INTO made VALUES
+  (1, '(1,a)', '{"(1,a)"}', '[1 day,2 days)', '{}', 1, '{1}', 'B', '{"{1}"}', 'int4', '{int4}'),
+  (2, '(-2.55,)', '{"(2,)",NULL}', '[20 hours,)', '{[3 days,)}', 2, '{2,3}', 'a', '{"{2,3}",NULL}', 'mood', '{pair,text}'),
+  (3, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);

@@ -1,5 +1,7 @@
 //! Small and capital letters, without a language's rules.
 
+use icu_casemap::CaseMapper;
+
 /// Which characters are letters.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum Letters {
@@ -24,19 +26,23 @@ impl Letters {
     /// Each word with a capital first; words are made of letters and digits.
     pub fn initcap(self, text: &str) -> String {
         let mut inside = false;
-        let changed =
-            |c: char| if std::mem::replace(&mut inside, self.knows(c) && c.is_alphanumeric()) { self.lower(c) } else { self.upper(c) };
+        let changed = |c: char| {
+            if std::mem::replace(&mut inside, self.knows(c) && (c.is_alphabetic() || c.is_ascii_digit())) {
+                self.lower(c)
+            } else {
+                self.upper(c)
+            }
+        };
         text.chars().map(changed).collect()
     }
 
     /// A letter's capital, where that is one character.
     pub(crate) fn upper(self, c: char) -> char {
-        let mut capitals = c.to_uppercase();
-        capitals.next().filter(|_| self.knows(c) && capitals.next().is_none()).unwrap_or(c)
+        if self.knows(c) { CaseMapper::new().simple_uppercase(c) } else { c }
     }
 
     pub(crate) fn lower(self, c: char) -> char {
-        c.to_lowercase().next().filter(|_| self.knows(c)).unwrap_or(c)
+        if self.knows(c) { CaseMapper::new().simple_lowercase(c) } else { c }
     }
 
     fn knows(self, c: char) -> bool {

@@ -8,17 +8,18 @@ use common::types::{Scalar, SqlType};
 
 use crate::collation::Rules;
 use crate::error::ValueError;
-use crate::{json_compare, multirange, range, record_text};
+use crate::{json_compare, multirange, range, record_text, text_input};
 
 /// How ORDER BY sorts two values of a type; texts in them by a collation, if it is not the database's. Fails for malformed values only.
 pub fn compare(a: &Datum, b: &Datum, ty: SqlType, collation: Option<Collation>) -> Result<Ordering, ValueError> {
     match (a, b) {
         (Datum::Array(a), Datum::Array(b)) => {
-            let shapes = (a.len(), a.dimensions().len(), a.dimensions()).cmp(&(b.len(), b.dimensions().len(), b.dimensions()));
+            let shapes = (a.len(), a.dimensions().len()).cmp(&(b.len(), b.dimensions().len())).then_with(|| a.shape().cmp(b.shape()));
             first_difference(a.iter().zip(b).map(|(a, b)| compare(a, b, ty.element(), collation)), shapes)
         }
         (Datum::Text(a), Datum::Text(b)) => match ty.scalar {
             Scalar::Jsonb => json_compare::compare(a, b),
+            Scalar::Char => Ok(text_input::byte_of_char(a).cmp(&text_input::byte_of_char(b))),
             Scalar::Bpchar => texts(a.trim_end_matches(' '), b.trim_end_matches(' '), collation),
             _ => texts(a, b, collation),
         },

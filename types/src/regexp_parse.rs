@@ -132,7 +132,7 @@ pub(crate) enum Escape {
 /// Reads an expression.
 pub(crate) fn parse(text: &str, mut options: Options) -> Result<Parsed, ValueError> {
     let mut rest = text;
-    if let Some(after) = rest.strip_prefix("***") {
+    if let Some(after) = rest.strip_prefix("***").filter(|_| !options.literal) {
         match after.chars().next() {
             Some('=') => options.literal = true,
             Some(':') => (options.literal, options.posix) = (false, None),
@@ -244,7 +244,9 @@ impl Parser<'_> {
     fn quantifier_follows(&self) -> bool {
         match self.peek() {
             Some('*' | '+' | '?') => true,
-            Some('{') => self.rest[1..].starts_with(|c: char| c.is_ascii_digit()),
+            Some('{') => self.rest[1..]
+                .trim_start_matches(|c: char| self.options.expanded && c.is_ascii_whitespace())
+                .starts_with(|c: char| c.is_ascii_digit()),
             _ => false,
         }
     }
@@ -285,9 +287,11 @@ impl Parser<'_> {
     }
 
     fn count(&mut self) -> Result<Option<u32>, ValueError> {
+        self.skip_comments()?;
         let end = self.rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(self.rest.len());
         let digits = &self.rest[..end];
         self.rest = &self.rest[end..];
+        self.skip_comments()?;
         if digits.is_empty() {
             return Ok(None);
         }
@@ -382,7 +386,7 @@ impl Parser<'_> {
                 self.rest = before;
                 Escape::Digits
             }
-            other if other.is_alphanumeric() => return Err(bad_escape()),
+            other if other.is_ascii_alphanumeric() => return Err(bad_escape()),
             other => Escape::Character(other),
         })
     }

@@ -211,7 +211,7 @@ fn hexadecimal_float(text: &str) -> Option<f64> {
 
 fn special_float(text: &str) -> Option<f64> {
     match text.to_ascii_lowercase().as_str() {
-        "nan" => Some(f64::NAN),
+        "nan" | "+nan" | "-nan" => Some(f64::NAN),
         "infinity" | "+infinity" | "inf" | "+inf" => Some(f64::INFINITY),
         "-infinity" | "-inf" => Some(f64::NEG_INFINITY),
         _ => None,

@@ -210,6 +210,7 @@ impl CopyIn {
         if !std::mem::replace(&mut self.has_begun, true) {
             fire_for_statement(session, &self.written, true).await?;
         }
+        let names = session.object_names(&self.rows.fields.iter().map(|(_, ty)| *ty).collect::<Vec<_>>());
         loop {
             let line = self.reader.line() + 1;
             let row = if at_end { self.reader.finish() } else { self.reader.next_row() };
@@ -222,7 +223,7 @@ impl CopyIn {
                     return Err(self.rows.with_line(error.report(), line, shown));
                 }
             };
-            let visible = match self.rows.take(&row, &session.input_format()) {
+            let visible = match types::object_names::with(names.clone(), || self.rows.take(&row, &session.input_format())) {
                 Ok(None) => continue,
                 Ok(Some(visible)) => visible,
                 Err(fault) => {

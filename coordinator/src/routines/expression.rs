@@ -90,7 +90,7 @@ impl Expression {
     /// Takes an expression apart; `None` when it has calls where only a plan can make them.
     pub(crate) fn new(expr: &Expr, ty: SqlType, parameters: &[SqlType], settings: &SessionSettings) -> Result<Option<Self>, Report> {
         let part = |expr: &Expr, ty: SqlType| Self::new(expr, ty, parameters, settings);
-        if functions::effects::has_subquery(expr) || checks_by_routines(expr) {
+        if functions::effects::has_subquery(expr) || functions::effects::waits(expr) || checks_by_routines(expr) {
             return Ok(None);
         }
         if !has_call(expr) {

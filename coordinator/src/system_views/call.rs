@@ -117,6 +117,13 @@ fn other_object(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Opt
             Ok(server::address(system, name).unwrap_or(Datum::Null))
         }
         "pg_get_keywords" => Ok(server::keywords()),
+        "pg_get_catalog_foreign_keys" => Ok(server::catalog_foreign_keys(system)),
+        "pg_settings_get_flags" => args.text(0).map(|name| server::setting_flags(system, name)),
+        "set_of_pg_tablespace_databases" => args.oid(0).map(|tablespace| server::databases_in(system, tablespace)),
+        "pg_xact_commit_timestamp" | "pg_xact_commit_timestamp_origin" | "pg_last_committed_xact" => {
+            Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "could not get commit timestamp data")
+                .with_hint("Make sure the configuration parameter \"track_commit_timestamp\" is set."))
+        }
         "current_query" => Ok(text(system.query())),
         // Nothing is counted that could be set back.
         "pg_stat_reset" | "pg_stat_clear_snapshot" => Ok(Datum::Null),

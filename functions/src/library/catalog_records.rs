@@ -43,10 +43,32 @@ impl Given {
     }
 }
 
+const COMMIT: &[(&str, Given)] =
+    &[("xid", Given::One(Scalar::Xid)), ("timestamp", Given::One(Scalar::Timestamptz)), ("roident", Given::One(Scalar::Oid))];
 const OBJECT: &[Given] = &[Given::One(Scalar::Oid), Given::One(Scalar::Oid), Given::One(Scalar::Int4)];
 const NAMES: &[Given] = &[Given::One(Scalar::Text), Given::Array(Scalar::Text), Given::Array(Scalar::Text)];
 
-const RECORDS: [CatalogRecord; 6] = [
+const RECORDS: [CatalogRecord; 9] = [
+    CatalogRecord { name: "pg_last_committed_xact", arguments: &[], columns: COMMIT, is_set: false },
+    CatalogRecord {
+        name: "pg_xact_commit_timestamp_origin",
+        arguments: &[Given::One(Scalar::Xid)],
+        columns: COMMIT.split_at(1).1,
+        is_set: false,
+    },
+    CatalogRecord {
+        name: "pg_get_catalog_foreign_keys",
+        arguments: &[],
+        columns: &[
+            ("fktable", Given::One(Scalar::Regclass)),
+            ("fkcols", Given::Array(Scalar::Text)),
+            ("pktable", Given::One(Scalar::Regclass)),
+            ("pkcols", Given::Array(Scalar::Text)),
+            ("is_array", Given::One(Scalar::Bool)),
+            ("is_opt", Given::One(Scalar::Bool)),
+        ],
+        is_set: true,
+    },
     CatalogRecord {
         name: "pg_identify_object_as_address",
         arguments: OBJECT,
@@ -114,7 +136,8 @@ const RECORDS: [CatalogRecord; 6] = [
 ];
 
 /// The Arrow types of their rows.
-const ROWS: [ArrowTypeFn; RECORDS.len()] = [rows_of::<0>, rows_of::<1>, rows_of::<2>, rows_of::<3>, rows_of::<4>, rows_of::<5>];
+const ROWS: [ArrowTypeFn; RECORDS.len()] =
+    [rows_of::<0>, rows_of::<1>, rows_of::<2>, rows_of::<3>, rows_of::<4>, rows_of::<5>, rows_of::<6>, rows_of::<7>, rows_of::<8>];
 
 fn rows_of<const AT: usize>(_: &[DataType]) -> DataType {
     list_of(&fields_of(&arrow_types(RECORDS[AT].columns)))

@@ -76,8 +76,13 @@ fn like_of(mut args: Vec<TypedExpr>, negated: bool, case_insensitive: bool) -> R
         Some(Datum::Null) => true,
         _ => false,
     };
-    if whole && !(case_insensitive && text.collation.collation().is_some()) {
-        let like = Like { negated, expr: Box::new(text.expr), pattern: Box::new(pattern.expr), escape_char: None, case_insensitive };
+    if whole {
+        // DataFusion's own ILIKE has other ideas of which letters are alike.
+        let ty = SqlType::from(Scalar::Text);
+        let [expr, pattern] = [text, pattern].map(|TypedExpr { expr, collation, .. }| {
+            Box::new(if case_insensitive { call_collated("lower(text) text", collation, vec![ty], ty, vec![expr]) } else { expr })
+        });
+        let like = Like { negated, expr, pattern, escape_char: None, case_insensitive: false };
         return Ok(TypedExpr::new(Expr::Like(like), Scalar::Bool));
     }
     let key = if case_insensitive { "ilike_rows(text,text) bool" } else { "like_rows(text,text) bool" };

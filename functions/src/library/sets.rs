@@ -151,9 +151,7 @@ fn each_call(cx: &ExprContext<'_>, name: &str, argument: Scalar, value: Scalar, 
 fn array_call(cx: &ExprContext<'_>, name: &str, args: &[TypedExpr], element: Scalar, columns: &[(&str, Scalar)]) -> Result<SetReturning> {
     let array = match args {
         [array] if array.ty.is_array && array.ty.element().without_typmod() == element.into() => array,
-        [open] if open.is_unknown() => {
-            &coerce(cx, open.clone(), SqlType::array_of(element.into()), CastContext::Implicit)?
-        }
+        [open] if open.is_unknown() => &coerce(cx, open.clone(), SqlType::array_of(element.into()), CastContext::Implicit)?,
         _ => return Err(FunctionError::UndefinedFunction(format!("{name}({})", type_list(args)))),
     };
     let result = SqlType::array_of(Scalar::Record.into());

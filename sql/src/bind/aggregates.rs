@@ -34,10 +34,7 @@ impl Binder<'_> {
         if call.order_by.is_empty() && !call.distinct && tells_order(name) {
             call.order_by.extend(collected.row_order.clone());
         }
-        if name == "count" && call.args.is_empty() && !call.star {
-            let message = "count(*) must be used to call a parameterless aggregate function";
-            return Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, message));
-        }
+
         if call.within_group {
             collected.direct_arguments.borrow_mut().extend(call.args.iter().map(|arg| arg.expr.clone()));
         }
@@ -96,6 +93,10 @@ impl Binder<'_> {
                     other => return Err(BindError::unsupported(format!("{other} in an aggregate"))),
                 }
             }
+        }
+        if name == "count" && call.args.is_empty() && !call.star {
+            let message = "count(*) must be used to call a parameterless aggregate function";
+            return Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
         if call.within_group {
             call.order_by = self.sort_keys(&function.within_group, env)?;

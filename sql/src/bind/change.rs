@@ -127,16 +127,16 @@ impl Binder<'_> {
 
     fn change_target(
         &self,
-        table: &TableWithJoins,
+        item: &TableWithJoins,
         others: &[TableWithJoins],
         ctes: Option<&Ctes<'_>>,
         change: ViewChange,
     ) -> Result<Target> {
-        if !table.joins.is_empty() {
+        if !item.joins.is_empty() {
             return Err(BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"JOIN\""));
         }
-        let TableFactor::Table { name, alias, .. } = &table.relation else {
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{}\"", table.relation)));
+        let TableFactor::Table { name, alias, .. } = &item.relation else {
+            return Err(BindError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{}\"", item.relation)));
         };
         let (info, view) = self.written(name, change)?;
         let (mut plan, mut table, identity) = self.target_scan(&info, alias.as_ref())?;
@@ -149,7 +149,7 @@ impl Binder<'_> {
         }
         let mut target = Target { info, plan, own, view, scope: Scope { tables: vec![table] }, identity };
         if !others.is_empty() {
-            let source = self.sources(others, None, ctes)?;
+            let source = self.sources(others, None, ctes).map_err(|error| self.out_of_reach(std::slice::from_ref(item), error))?;
             target.scope.append(source.scope)?;
             let joined = datafusion::logical_expr::LogicalPlanBuilder::from(target.plan);
             target.plan = joined.join_on(source.plan, JoinType::Inner, [datafusion::logical_expr::lit(true)])?.build()?;

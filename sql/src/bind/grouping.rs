@@ -10,7 +10,7 @@ use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::functions_aggregate::first_last::first_value;
 use datafusion::logical_expr::{Aggregate, Expr, GroupingSet, LogicalPlan, Projection, when};
-use functions::effects::subquery_of;
+use functions::effects::{has_subquery, subquery_of};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{Expr as Tree, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Select, Value};
@@ -80,7 +80,7 @@ impl Grouping {
     }
 
     /// The aggregation on a plan.
-    pub(crate) fn plan(&self, mut input: LogicalPlan, mut aggregates: Vec<Expr>) -> Result<LogicalPlan> {
+    pub(crate) fn plan(&self, binder: &Binder<'_>, mut input: LogicalPlan, mut aggregates: Vec<Expr>) -> Result<LogicalPlan> {
         for key in &self.keys {
             if let Some(computed) = &key.computed {
                 input = super::relation::with_column(input, result_column(&key.compared), computed.clone())?;
@@ -105,6 +105,15 @@ impl Grouping {
                     call.params.args = args;
                     *aggregate = bare.alias(name);
                 }
+            } else if let Expr::AggregateFunction(call) = &mut bare
+                && call.params.args.iter().any(has_subquery)
+            {
+                // In a projection a subquery can become a join.
+                for arg in call.params.args.iter_mut().filter(|arg| has_subquery(arg)) {
+                    let column = Column::from_name(super::plan_name("", &binder.unique("a")));
+                    input = super::relation::with_column(input, column.clone(), std::mem::replace(arg, Expr::Column(column)))?;
+                }
+                *aggregate = bare.alias(name);
             }
         }
         for shown in self.keys.iter().filter_map(|k| k.shown.clone()) {

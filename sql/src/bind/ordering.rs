@@ -32,8 +32,16 @@ impl Binder<'_> {
         let mut outputs = parts.outputs;
         let keeps_parameters = keeps_open && distinct.is_none();
         let is_parameter = |output: &Output| keeps_parameters && resolve::is_open_parameter(&output.value);
-        let is_open = |output: &Output| is_parameter(output) || output.value.is_unknown() && matches!(output.value.expr, Expr::Literal(..));
-        let open: Vec<Option<TypedExpr>> = outputs.iter().map(|output| is_open(output).then(|| output.value.clone())).collect();
+        // What is sorted or compared is a text by then.
+        let is_compared = |at: usize| {
+            matches!(distinct, Some(DistinctTree::Distinct))
+                || parts.order.iter().any(|(key, ..)| matches!(key, OrderItem::Output(key) if *key == at))
+        };
+        let is_literal = |value: &TypedExpr| value.is_unknown() && matches!(value.expr, Expr::Literal(..));
+        let open = |(at, output): (usize, &Output)| {
+            (is_parameter(output) || is_literal(&output.value) && !is_compared(at)).then(|| output.value.clone())
+        };
+        let open: Vec<Option<TypedExpr>> = outputs.iter().enumerate().map(open).collect();
         for output in &mut outputs {
             output.value = if is_parameter(output) {
                 // Whoever decides takes the parameter itself.

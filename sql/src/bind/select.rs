@@ -165,7 +165,7 @@ impl Binder<'_> {
             aggregates
                 .push(resolve::aggregate(&self.cx(), AggregateCall { star: true, ..AggregateCall::plain("count", Vec::new()) })?.expr);
         }
-        let groups = parts.export(grouping.plan(plan, aggregates)?)?;
+        let groups = parts.export(grouping.plan(self, plan, aggregates)?)?;
         parts.having.take().into_iter().try_fold(groups, filter)
     }
 

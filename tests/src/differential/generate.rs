@@ -5,6 +5,7 @@ pub mod calls;
 pub mod casts;
 pub mod expressions;
 pub mod forms;
+pub mod misspellings;
 pub mod queries;
 pub mod templates;
 
@@ -38,6 +39,7 @@ pub fn statements(source: &Source<'_>) -> Vec<Statement> {
         templates::statements(source),
         expressions::statements(source),
         forms::statements(source),
+        misspellings::statements(source),
         queries::statements(source),
     ];
     kinds.into_iter().flatten().collect()

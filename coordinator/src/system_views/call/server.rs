@@ -4,6 +4,7 @@ use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use types::object_names::ObjectNames;
 
 use super::super::context::SystemContext;
 use super::Arguments;
@@ -110,4 +111,29 @@ pub(super) fn keywords() -> Datum {
         [text(word), text(class), Datum::Bool(is_label), text(described), text(labelled)]
     };
     Datum::Array(types::keywords::keywords().flat_map(row).collect())
+}
+
+/// `pg_get_catalog_foreign_keys`, of the catalogs that are here: the rows' values, one behind the other.
+pub(super) fn catalog_foreign_keys(system: &SystemContext) -> Datum {
+    let table = |name: &str| system.object_by_name(common::types::Scalar::Regclass, &format!("pg_catalog.{name}")).ok()?.map(Datum::Oid);
+    let columns = |names: &str| Datum::Array(names.split(',').map(|name| Datum::Text(name.to_owned())).collect());
+    let row = |line: &str| {
+        let [from, its, to, theirs, is_array, is_optional] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
+        Some([table(from)?, columns(its), table(to)?, columns(theirs), Datum::Bool(is_array == "t"), Datum::Bool(is_optional == "t")])
+    };
+    Datum::Array(include_str!("catalog_foreign_keys.txt").lines().skip(1).filter_map(row).flatten().collect())
+}
+
+/// `pg_settings_get_flags`; NULL for what is no setting.
+pub(super) fn setting_flags(system: &SystemContext, name: &str) -> Datum {
+    let flags = include_str!("setting_flags.txt").lines().skip(1).filter_map(|line| line.split_once(' '));
+    let flags = flags.filter(|(_, settings)| settings.split(' ').any(|setting| setting.eq_ignore_ascii_case(name)));
+    let value = call(system, "current_setting", &Arguments(&[Datum::Text(name.to_owned())]));
+    value.map_or(Datum::Null, |_| Datum::Array(flags.map(|(flag, _)| Datum::Text(flag.to_owned())).collect()))
+}
+
+/// `pg_tablespace_databases`: all are in `pg_default`.
+pub(super) fn databases_in(system: &SystemContext, tablespace: u32) -> Datum {
+    const PG_DEFAULT: u32 = 1663;
+    Datum::Array(system.catalog.databases().filter(|_| tablespace == PG_DEFAULT).map(|database| Datum::Oid(database.oid.0)).collect())
 }
