@@ -112,7 +112,7 @@ impl LiftedFunction {
 
     /// What a body has answered; one that has nothing to answer says NULL.
     fn or_void(&self, answer: Datum) -> Datum {
-        if self.result.scalar == common::types::Scalar::Void { Datum::VOID } else { answer }
+        if answer.is_null() && self.result.scalar == common::types::Scalar::Void { Datum::VOID } else { answer }
     }
 
     /// One row's result.

@@ -181,7 +181,8 @@ impl<'a> Deal<'a> {
             Inside::Branches(branches) => self.give_to_first(branches, &stretch)?,
             Inside::Rounds(part, count) => {
                 let needs_none = count.least == 0 && stretch.is_empty();
-                needs_none && part.preference == Some(Preference::Shortest) || self.give_in_rounds(part, *count, stretch)? || needs_none
+                let takes_none = needs_none && part.preference == Some(Preference::Shortest);
+                takes_none || self.give_in_rounds(part, *count, stretch)? || needs_none
             }
         };
         if !fits {
