@@ -3,15 +3,31 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
+use std::sync::Arc;
+
 use common::datum::Datum;
-use common::error::SqlError;
+use common::error::{Report, SqlError};
 use common::types::{Scalar, SqlType};
 use types::format_settings::FormatSettings;
+use types::object_names::{self, ObjectNames};
 use types::{binary, settings_text, text_input, text_output};
 
 /// What is deliberately not as in PostgreSQL, with the reason.
 const DIFFERENT: &[(&str, &str, &str)] =
     &[("integer[]", "{{1,2},{3,4}}", "arrays have one dimension"), ("timestamp", "294246-12-31 23:59:59.999999", "")];
+
+/// A database in which nothing has been made.
+struct NoObjects;
+
+impl ObjectNames for NoObjects {
+    fn object_by_name(&self, _: Scalar, _: &str) -> Result<Option<u32>, Report> {
+        Ok(None)
+    }
+
+    fn object_name(&self, _: Scalar, _: u32) -> Option<String> {
+        None
+    }
+}
 
 fn settings(text: &str) -> FormatSettings {
     let mut out = FormatSettings::default();
@@ -105,7 +121,7 @@ fn text_forms_are_postgresqls() {
         }
         count += 1;
         let (format, ty) = (settings(setting), sql_type(type_name));
-        let got = match text_input::parse(input, ty, &format) {
+        let got = match object_names::with(Some(Arc::new(NoObjects)), || text_input::parse(input, ty, &format)) {
             Ok(value) => {
                 let text = text_output::to_text(&value, ty, &format);
                 check_round_trips(&value, ty, &text, &format, setting);
