@@ -309,7 +309,9 @@ fn bind_lifted(session: &Session, key: &CacheKey) -> Option<Arc<Prepared>> {
     let parsed = parse_statements(&key.text).ok()?;
     let [statement] = parsed.as_slice() else { return None };
     let prepared = Prepared::bind(session, statement, key.declared.clone()).ok()?;
+    // A literal is read by the fields of its interval, as '1' for `interval year`; a parameter is not.
     let serves = prepared.point.is_some()
+        && prepared.bound.parameters.iter().all(|ty| ty.scalar != Scalar::Interval)
         && prepared.denied.is_none()
         && statement.notices.is_empty()
         && prepared.bound.parameters.len() == key.declared.len();

@@ -168,10 +168,12 @@ pub(crate) fn resolve(cx: &ExprContext<'_>, mut call: AggregateCall) -> Result<R
             Err(FunctionError::Unsupported(format!("{} of arrays in the order of a locale", call.name)))
         }
         Implementation::Rows(kind) => {
-            let mut order = if kind.ordered { call.order_by } else { Vec::new() };
+            // Sums of floats round at each step.
+            let mut order =
+                if kind.ordered || matches!(result.scalar, Scalar::Float4 | Scalar::Float8) { call.order_by } else { Vec::new() };
             let distinct = call.distinct && kind.counts_duplicates;
-            if distinct && order.is_empty() && (kind.document.is_some() || collation.rules().is_some()) {
-                // In the order of the values, not of what is made of them.
+            if distinct && (!order.is_empty() || kind.document.is_some() || collation.rules().is_some()) {
+                // The values are ordered and told apart, not what is made of them.
                 order.extend(given.into_iter().map(|expr| SortKey { expr, descending: false, nulls_first: false }));
             }
             let resolved = own(cx, definition, args, result, distinct, order)?;

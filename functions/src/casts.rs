@@ -84,7 +84,10 @@ fn built_in(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastCon
         && let Some(value) = constant(&expr.expr, from)
     {
         let env = CastEnvironment { format: &cx.settings.format, explicit: context == CastContext::Explicit };
-        return Ok(constant_of(&cast_value(&value, from, to, &env).map_err(FunctionError::Computed)?, to));
+        // One that fails may stand in a branch that is never taken.
+        if let Ok(cast) = cast_value(&value, from, to, &env) {
+            return Ok(constant_of(&cast, to));
+        }
     }
     Ok(match path {
         Path::Relabel if keeps_values(from, to) => {

@@ -95,7 +95,7 @@ impl Derivation {
     }
 
     /// The definition, if texts are sorted by a locale's rules.
-    pub(crate) fn rules(self) -> Option<&'static CollationDefinition> {
+    pub fn rules(self) -> Option<&'static CollationDefinition> {
         self.collation().map(Collation::definition).filter(|definition| definition.locale.is_some())
     }
 }

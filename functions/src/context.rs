@@ -248,8 +248,8 @@ pub trait CatalogLookup: types::object_names::ObjectNames + Any + std::fmt::Debu
     fn call(&self, name: &str, args: &[Datum]) -> Result<Datum, Report>;
     /// A function for which other nodes are asked, or waited for: advisory locks, `pg_blocking_pids`.
     async fn ask(&self, name: &str, args: &[Datum]) -> Result<Datum, Report>;
-    /// Runs a function that a user made, for the arguments of several rows: their results as values of that type, for sets as arrays of it.
-    fn run_routine(&self, routine: Oid, types: &[SqlType], result: SqlType, rows: Vec<Vec<Datum>>) -> Result<Vec<Datum>, Report>;
+    /// Runs a function that a user made, for the arguments of several rows: their results, for sets as arrays.
+    fn run_routine(&self, invocation: crate::routines::Invocation, rows: Vec<Vec<Datum>>) -> Result<Vec<Datum>, Report>;
 }
 
 /// Carries a [`CatalogLookup`] in DataFusion's configuration.

@@ -1,5 +1,6 @@
 //! What computing an expression or a plan may do besides giving values: fail, answer something else each time, run subqueries.
 
+use common::types::Scalar;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan, ScalarUDF, Subquery};
 
@@ -18,6 +19,18 @@ pub fn needs_guard(expr: &Expr) -> bool {
         }
         _ => false,
     })
+}
+
+/// Whether a step of an expression fails for everyday values: a division by what may be zero, a text that is read as another type, a user's function.
+pub fn fails_readily(part: &Expr) -> bool {
+    let Expr::ScalarFunction(call) = part else { return false };
+    let Some(function) = call.func.inner().downcast_ref::<LiftedFunction>() else { return false };
+    let is_one_of = |names: &[&str]| names.iter().any(|name| function.is(name));
+    is_one_of(&["/", "%", "decimal_remainder"]) && call.args.last().is_some_and(Expr::any_column_refs)
+        || is_one_of(&["cast", "cast_by_settings", "to_date", "to_number", "to_timestamp"])
+            && function.arg_types().first().is_some_and(|ty| ty.scalar.category() == 'S' || ty.scalar == Scalar::Jsonb)
+            && part.any_column_refs()
+        || function.routine().is_some()
 }
 
 /// The operand for a CASE of these conditions. DataFusion tries those of a CASE without one while it plans, so volatile ones are compared with TRUE.
@@ -49,6 +62,19 @@ pub fn subquery_of(expr: &Expr) -> Option<&Subquery> {
 /// Whether an expression has a subquery somewhere.
 pub fn has_subquery(expr: &Expr) -> bool {
     has_part(expr, |part| subquery_of(part).is_some())
+}
+
+/// Whether a query of one value has a column without NULLs and yet may have no row: DataFusion would take its value for one that is never NULL.
+pub fn hides_null(plan: &LogicalPlan) -> bool {
+    fn has_a_row(plan: &LogicalPlan) -> bool {
+        match plan {
+            LogicalPlan::Projection(projection) => has_a_row(&projection.input),
+            LogicalPlan::Aggregate(aggregate) => aggregate.group_expr.is_empty(),
+            LogicalPlan::EmptyRelation(empty) => empty.produce_one_row,
+            _ => false,
+        }
+    }
+    !plan.schema().field(0).is_nullable() && !has_a_row(plan)
 }
 
 /// Whether a plan answers something else each time.

@@ -28,6 +28,7 @@ use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, ScalarUD
 use crate::context::settings_of;
 use crate::definition::{Args, Body, Call, Definition, WaitFn};
 use crate::error::{internal, raise, raise_row};
+use crate::routines::Invocation;
 use types::error::ValueError;
 use types::object_names;
 
@@ -150,8 +151,9 @@ impl LiftedFunction {
         &self.arg_types
     }
 
-    pub(crate) fn result_type(&self) -> SqlType {
-        self.result
+    /// How the function that a user made under an oid is called here.
+    pub(crate) fn invocation(&self, oid: Oid) -> Invocation {
+        Invocation { oid, types: self.arg_types.clone(), result: self.result, collation: self.collation }
     }
 
     /// For a function that a user made: its oid, whether it returns a set, and whether NULL arguments are answered without it.
@@ -339,7 +341,7 @@ impl LiftedFunction {
             let raise = |report: Report| datafusion::error::DataFusionError::External(Box::new(report));
             let missing = || Report::unsupported(format!("function {}() in this place", self.definition.name));
             let catalog = crate::context::catalog_of(&args.config_options).ok_or_else(missing).map_err(raise)?;
-            let answers = catalog.run_routine(oid, &self.arg_types, self.result, rows).map_err(raise)?;
+            let answers = catalog.run_routine(self.invocation(oid), rows).map_err(raise)?;
             for (place, answer) in places.into_iter().zip(answers) {
                 results[place] = answer;
             }

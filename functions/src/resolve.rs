@@ -59,6 +59,7 @@ pub fn binary_operator(cx: &ExprContext<'_>, op: &str, left: TypedExpr, right: T
 pub fn unary_operator(cx: &ExprContext<'_>, op: &str, operand: TypedExpr) -> Result<TypedExpr> {
     let ty = operand.ty;
     if op == "-"
+        && matches!(ty.scalar, Scalar::Int2 | Scalar::Int4 | Scalar::Int8 | Scalar::Float4 | Scalar::Float8)
         && let Some(negative) = negative_constant(&operand)
     {
         return Ok(negative);
@@ -81,7 +82,7 @@ fn negative_constant(operand: &TypedExpr) -> Option<TypedExpr> {
         Datum::Float8(v) => Datum::Float8(-v),
         _ => return None,
     };
-    Some(literal(&value, operand.ty))
+    Some(literal(&value, operand.ty.without_alias()))
 }
 
 /// A call of a scalar function. `variadic` is the keyword before the last argument.

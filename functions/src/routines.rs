@@ -344,14 +344,15 @@ pub fn call(cx: &ExprContext<'_>, routine: &Routine, args: Vec<TypedExpr>, row: 
     let definition = routine.definition();
     let (cast, result) = cast_arguments(cx, &Candidate::of(definition, definition.args.clone()), args)?;
     let result = row.unwrap_or(result);
+    let collation = crate::collation::common_collation(&cast)?;
     let types = cast.iter().map(|arg| arg.ty.without_typmod()).collect();
     let args = cast.into_iter().map(|arg| crate::casts::canonical(arg).expr).collect();
     let call = match result.scalar {
         Scalar::Range(_) if routine.is_constructor => registry::call_hidden(ranges::CONSTRUCTOR, types, result, args),
         Scalar::Multirange(_) if routine.is_constructor => registry::call_hidden(multiranges::CONSTRUCTOR, types, result, args),
-        _ => LiftedFunction::new(definition, types, result).of(args),
+        _ => LiftedFunction::new(definition, types, result).collated(collation.collation()).of(args),
     };
-    Ok(TypedExpr::new(call, result))
+    Ok(TypedExpr::new(call, result).collated(collation))
 }
 
 /// The type that one of a signature with these parameters is when values of these types are given; `None` when nothing tells.
@@ -374,14 +375,23 @@ pub fn call_aggregate(routine: &Routine, rows: TypedExpr, given: &[SqlType]) -> 
 }
 
 /// A call that stands in an expression.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct RoutineCall<'e> {
-    pub oid: Oid,
+    pub invocation: Invocation,
     pub is_strict: bool,
     pub returns_set: bool,
-    pub types: &'e [SqlType],
-    pub result: SqlType,
     pub args: &'e [Expr],
+}
+
+/// Which function that a user made is called, and all that its body means by: the same for each row.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Invocation {
+    pub oid: Oid,
+    /// Of the arguments.
+    pub types: Vec<SqlType>,
+    pub result: SqlType,
+    /// What the arguments have together, if it is not the database's.
+    pub collation: Option<common::collations::Collation>,
 }
 
 /// The expression as a call of a function that a user made, if it is one.
@@ -389,11 +399,9 @@ pub fn as_call(expr: &Expr) -> Option<RoutineCall<'_>> {
     let Expr::ScalarFunction(ScalarFunction { func, args }) = expr else { return None };
     let function = func.inner().downcast_ref::<LiftedFunction>()?;
     function.routine().map(|(oid, returns_set, is_strict)| RoutineCall {
-        oid,
+        invocation: function.invocation(oid),
         is_strict,
         returns_set,
-        types: function.arg_types(),
-        result: function.result_type(),
         args,
     })
 }

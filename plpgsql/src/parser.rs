@@ -139,6 +139,7 @@ impl<'a> Parser<'a> {
             name: name.to_owned(),
             line: 0,
             ty,
+            collation: None,
             is_constant: false,
             is_not_null: false,
             default: None,

@@ -43,6 +43,8 @@ pub enum Conflict {
 pub struct Variable {
     pub name: String,
     pub ty: DeclaredType,
+    /// The parts of the name behind COLLATE.
+    pub collation: Option<Vec<String>>,
     pub is_constant: bool,
     pub is_not_null: bool,
     pub default: Option<Fragment>,

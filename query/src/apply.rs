@@ -63,7 +63,7 @@ impl Apply {
                 DFSchema::new_with_metadata(dependent.schema().iter().map(nullable).collect(), Default::default())?
             }
         };
-        let schema = Arc::new(input.schema().join(&added)?);
+        let schema = crate::dependencies::without_dependencies(input.schema().join(&added)?)?;
         Ok(Self { input, dependent, kind, guard: None, name, is_sealed: false, schema })
     }
 

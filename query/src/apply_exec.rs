@@ -32,6 +32,7 @@ use futures::{StreamExt, TryStreamExt};
 use crate::apply::{Apply, ApplyKind, seal};
 use crate::call_order::compute_values;
 use crate::errors::raise;
+use crate::join_keys::last_keys;
 use crate::recursion::scan_of_task;
 use crate::short_circuit::guard_operands;
 use crate::waiting_calls::lower_waiting_calls;
@@ -485,6 +486,7 @@ impl datafusion::execution::context::QueryPlanner for QueryPlanner {
     async fn create_physical_plan(&self, plan: &LogicalPlan, session: &dyn Session) -> Result<Arc<dyn ExecutionPlan>> {
         let last_steps = |node| {
             lower_waiting_calls(node)?
+                .transform_data(last_keys)?
                 .transform_data(guard_operands)?
                 .transform_data(scan_of_task)?
                 .transform_data(|node| compute_values(node, session))

@@ -17,7 +17,7 @@ use datafusion::logical_expr::{
     BinaryExpr, Case, Expr, Filter, Join, LogicalPlan, LogicalPlanBuilder, Operator, Projection, Subquery, ident, lit,
 };
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
-use functions::effects::{has_part, has_subquery, is_volatile_plan, plan_has_part, subquery_of};
+use functions::effects::{fails_readily, has_part, has_subquery, hides_null, is_volatile_plan, plan_has_part, subquery_of};
 
 use crate::apply::{Apply, ApplyKind, visit_outer};
 use crate::correlated_names::distinguish;
@@ -65,12 +65,14 @@ impl<R: OptimizerRule> OptimizerRule for Tolerant<R> {
     }
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
-        // The join that knows of NULLs on the right of NOT IN needs a key from the left.
-        let lacks_key = |part: &Expr| matches!(part, Expr::InSubquery(within) if within.negated && !within.expr.any_column_refs());
         let is_candidate = match &plan {
-            LogicalPlan::Filter(filter) if has_part(&filter.predicate, lacks_key) => false,
-            LogicalPlan::Filter(_) | LogicalPlan::Projection(_) => node_has_subquery(&plan)?,
-            LogicalPlan::Join(join) => matches!(join.right.as_ref(), LogicalPlan::Subquery(_)),
+            LogicalPlan::Filter(_) | LogicalPlan::Projection(_) => {
+                node_has_subquery(&plan)?
+                    && !plan.expressions().iter().any(|expr| {
+                        has_part(expr, |part| lacks_key(part) || matches!(part, Expr::ScalarSubquery(inner) if loses_constant(inner)))
+                    })
+            }
+            LogicalPlan::Join(join) => matches!(join.right.as_ref(), LogicalPlan::Subquery(inner) if !loses_constant(inner)),
             _ => false,
         };
         if !is_candidate {
@@ -79,6 +81,22 @@ impl<R: OptimizerRule> OptimizerRule for Tolerant<R> {
         let before = plan.clone();
         Ok(self.0.rewrite(plan, config).unwrap_or_else(|_| Transformed::no(before)))
     }
+}
+
+/// The join that knows of NULLs on the right of NOT IN needs a key from the left. The rule that makes it goes into subqueries by itself.
+fn lacks_key(part: &Expr) -> bool {
+    let is_keyless = |part: &Expr| matches!(part, Expr::InSubquery(within) if within.negated && !within.expr.any_column_refs());
+    is_keyless(part) || subquery_of(part).is_some_and(|inner| plan_has_part(&inner.subquery, is_keyless))
+}
+
+/// Whether a constant stands beside a correlated aggregate: a join would make NULL of it where there are no rows.
+fn loses_constant(subquery: &Subquery) -> bool {
+    let (mut plan, mut has_constant) = (subquery.subquery.as_ref(), false);
+    while let LogicalPlan::Projection(projection) = plan {
+        has_constant |= !projection.expr.iter().all(Expr::any_column_refs);
+        plan = &projection.input;
+    }
+    has_constant && matches!(plan, LogicalPlan::Aggregate(_)) && !subquery.outer_ref_columns.is_empty()
 }
 
 /// Whether a node's own expressions hold subqueries.
@@ -109,19 +127,6 @@ fn needs_more(expr: &Expr) -> bool {
 /// Whether computing a plan may end in an error that the data make: then it must not run where CASE does not ask for it.
 fn may_fail(plan: &LogicalPlan) -> bool {
     plan.max_rows().is_none_or(|rows| rows > 1) || plan_has_part(plan, |part| matches!(part, Expr::ScalarFunction(_) | Expr::Cast(_)))
-}
-
-/// Whether a query of one value has a column without NULLs and yet may have no row: DataFusion would take its value for one that is never NULL.
-fn hides_null(plan: &LogicalPlan) -> bool {
-    fn has_a_row(plan: &LogicalPlan) -> bool {
-        match plan {
-            LogicalPlan::Projection(projection) => has_a_row(&projection.input),
-            LogicalPlan::Aggregate(aggregate) => aggregate.group_expr.is_empty(),
-            LogicalPlan::EmptyRelation(empty) => empty.produce_one_row,
-            _ => false,
-        }
-    }
-    !plan.schema().field(0).is_nullable() && !has_a_row(plan)
 }
 
 /// Rewrites a plan from its leaves up.
@@ -478,11 +483,16 @@ fn aggregate(plan: &LogicalPlan, around: &DFSchema) -> Result<bool> {
             aggregate(&projection.input, around)
         }
         LogicalPlan::Aggregate(node) => {
-            let plain = node.group_expr.is_empty() && !node.aggr_expr.iter().any(|e| names_outer(e, around));
+            let plain = node.group_expr.is_empty() && !node.aggr_expr.iter().any(|e| names_outer(e, around) || has_part(e, needs_own_rows));
             Ok(plain && path(&node.input, true, around)?)
         }
         _ => Ok(false),
     }
+}
+
+/// In a join, an aggregate is computed for groups that nobody asks for as well, and is NULL for no rows unless it is `count`.
+fn needs_own_rows(part: &Expr) -> bool {
+    fails_readily(part) || matches!(part, Expr::AggregateFunction(call) if call.func.name().starts_with("regr_count"))
 }
 
 /// Whether all outer references stand in filters below nothing but filters, projections and inner joins.
@@ -501,11 +511,17 @@ fn path(plan: &LogicalPlan, equalities_only: bool, around: &DFSchema) -> Result<
             path(&filter.input, equalities_only, around)
         }
         LogicalPlan::Projection(projection) => {
-            Ok(!projection.expr.iter().any(|e| names_outer(e, around)) && path(&projection.input, equalities_only, around)?)
+            // In a join it is computed for rows that the correlated conditions leave out.
+            let is_guarded = projection.expr.iter().any(|e| has_part(e, fails_readily)) && plan_names_outer(&projection.input, around);
+            Ok(!is_guarded && !projection.expr.iter().any(|e| names_outer(e, around)) && path(&projection.input, equalities_only, around)?)
         }
         LogicalPlan::Join(join) if join.join_type == JoinType::Inner => {
             let mut own = join.on.iter().flat_map(|(l, r)| [l, r]).chain(&join.filter);
+            // Having met a correlated condition, DataFusion takes each further limit for one above it, and drops it.
+            let loses_limit =
+                plan_names_outer(&join.left, around) && join.right.exists(|node| Ok(matches!(node, LogicalPlan::Limit(_))))?;
             Ok(!own.any(|e| names_outer(e, around))
+                && !loses_limit
                 && path(&join.left, equalities_only, around)?
                 && path(&join.right, equalities_only, around)?)
         }

@@ -22,9 +22,9 @@ use crate::access::{Route, RouteKind};
 use crate::apply::ApplyKind;
 use crate::apply_exec::ApplyExec;
 use crate::call_order::CallsExec;
+use crate::equivalences::VaryingExec;
 use crate::gather::GatherExec;
 use crate::index_lookup::IndexLookupExec;
-use crate::outer_constants::VaryingExec;
 use crate::scan_exec::ScanExec;
 use crate::scatter_exec::ScatterExec;
 

@@ -6,13 +6,15 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::Column;
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, lit};
 use datafusion::optimizer::push_down_filter::PushDownFilter;
 use datafusion::optimizer::simplify_expressions::simplify_predicates;
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
+use functions::effects::{has_part, needs_guard};
 
 use crate::apply::Apply;
 
@@ -31,7 +33,7 @@ impl OptimizerRule for PlaceFilters {
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         if !matches!(plan, LogicalPlan::Filter(_)) {
-            return PushDownFilter::new().rewrite(plan, config);
+            return pushed(plan, config);
         }
         let (mut conditions, input) = stacked(plan);
         // DataFusion would make FALSE of `x = 1 AND x = 3`, which names no column.
@@ -42,10 +44,37 @@ impl OptimizerRule for PlaceFilters {
         let below = match Apply::of(&input) {
             _ if moving.is_empty() => input,
             Some(apply) => apply.clone().with_input(Arc::new(filtered(LogicalPlan::clone(&apply.input), moving)?)).into_plan(),
-            None => PushDownFilter::new().rewrite(filtered(input, moving)?, config)?.data,
+            None => pushed(filtered(input, moving)?, config)?.data,
         };
         Ok(Transformed::yes(filtered(below, staying)?))
     }
+}
+
+/// One step of DataFusion's rule. It copies what is said of a join's key to the other side, where `key::int > 0` may meet other texts: such copies go again.
+fn pushed(plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+    let (above, below) = match &plan {
+        LogicalPlan::Filter(filter) => (Some(&filter.predicate), filter.input.as_ref()),
+        other => (None, other),
+    };
+    let join = match below {
+        LogicalPlan::Join(join) if above.into_iter().chain(&join.filter).any(may_fail) => join,
+        _ => return PushDownFilter::new().rewrite(plan, config),
+    };
+    let mut written: Vec<Expr> = above.into_iter().chain(&join.filter).cloned().flat_map(split_conjunction_owned).collect();
+    written.extend([&join.left, &join.right].into_iter().flat_map(|side| stacked(LogicalPlan::clone(side)).0));
+    let is_key = |column: &&Column| join.on.iter().any(|(left, right)| [left, right].iter().any(|key| key.try_as_col() == Some(column)));
+    let without_copies = |side| {
+        let (mut conditions, input) = stacked(side);
+        conditions.retain(|condition| !may_fail(condition) || written.contains(condition) || !condition.column_refs().iter().all(is_key));
+        filtered(input, conditions).map(Transformed::yes)
+    };
+    let (staying, joined) = stacked(PushDownFilter::new().rewrite(plan.clone(), config)?.data);
+    filtered(joined.map_children(without_copies)?.data, staying).map(Transformed::yes)
+}
+
+/// Whether a condition may fail for some values of its columns.
+fn may_fail(condition: &Expr) -> bool {
+    has_part(condition, |part| matches!(part, Expr::ScalarFunction(_)) && part.any_column_refs() && needs_guard(part))
 }
 
 /// The conditions of the filters that a plan ends with, the lowest first, and what is below them.

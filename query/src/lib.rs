@@ -6,7 +6,7 @@
 //! - [`scan`]: [`scan::ScanSpec`], what a scan reads, as plain data, and [`scan::ScanSource`], who reads it on a worker.
 //! - [`scan_exec`], [`scatter_exec`]: the leaf beside the data, and the operator that sends a fragment to each owner and gathers.
 //! - [`scatter_rule`]: pushes operators from above a scatter into its fragment; [`layout`]: how a scatter's streams follow partitions.
-//! - `outer_constants`, `lost_order`: what DataFusion knows of orders behind joins, put right.
+//! - `equivalences`, `lost_order`: what DataFusion knows of orders behind joins, put right.
 //! - `simplify`: constants, and the forms of conditions. `recursion`: WITH RECURSIVE.
 //! - `filter_placement`, `short_circuit`, `call_order`: for which rows, and in which order, expressions are computed.
 //! - [`index_lookup`]: from entries of a global index to the rows.
@@ -24,6 +24,8 @@ pub mod codec;
 pub mod context;
 mod correlated_names;
 mod correlation;
+mod dependencies;
+mod equivalences;
 pub mod errors;
 pub mod explain;
 mod filter_placement;
@@ -32,11 +34,12 @@ pub mod freshness;
 mod gather;
 pub mod index_conditions;
 pub mod index_lookup;
+mod join_keys;
 pub mod layout;
 mod lost_order;
-mod outer_constants;
 mod partition_pruning;
 pub mod planner;
+mod projection_placement;
 pub mod pruning;
 pub mod read_log;
 mod recursion;
@@ -45,7 +48,7 @@ pub mod scan;
 pub mod scan_exec;
 pub mod scatter_exec;
 pub mod scatter_rule;
-mod short_circuit;
+pub mod short_circuit;
 mod simplify;
 pub mod stored_expression;
 pub mod table;

@@ -21,6 +21,7 @@ use datafusion::optimizer::scalar_subquery_to_join::ScalarSubqueryToJoin;
 use datafusion::optimizer::{Analyzer, AnalyzerRule, Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
+use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
 use functions::context::CatalogExtension;
@@ -33,11 +34,14 @@ use crate::apply_exec::QueryPlanner;
 use crate::call_order::KeepCallOrder;
 use crate::context::StatementContext;
 use crate::correlation::{self, ApplyTheRest, Tolerant};
+use crate::dependencies::ForgetDependencies;
+use crate::equivalences::ForgetEquivalences;
 use crate::errors::report;
 use crate::filter_placement::PlaceFilters;
 use crate::gather::{GatherUnions, streams};
+use crate::join_keys::KeysOfEqualities;
 use crate::lost_order::{KeepWrittenSorts, SortWhereOrderIsLost};
-use crate::outer_constants::ForgetOuterConstants;
+use crate::projection_placement::PlaceProjections;
 use crate::recursion::OwnRecursion;
 use crate::scatter_rule::{Colocate, PushIntoScatter};
 use crate::simplify::{Simplify, check_constants};
@@ -45,6 +49,8 @@ use crate::yielding::YieldBetweenBatches;
 
 /// Bytes that a merge of ordered streams may read ahead.
 const READ_AHEAD_BYTES: usize = 4 << 20;
+
+type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
 /// One shared, trimmed session state, and the memory that statements share.
 #[derive(Debug)]
@@ -67,6 +73,8 @@ impl Planner {
         // A scan's streams are as many as its workers have cores; dealing them round again would only part the operators from the data.
         options.optimizer.enable_round_robin_repartition = false;
         options.optimizer.skip_failed_rules = false;
+        // Of windows over windows, it would count the rows that one of them looks ahead, and not those of both.
+        options.optimizer.enable_window_limits = false;
         // Simplifying a condition may show that a value is never NULL after the operators above took it for one that can be.
         options.execution.skip_physical_aggregate_schema_check = true;
         // In place of a sort that is not needed, at most this much is read ahead.
@@ -161,6 +169,12 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
                 rules.push(Arc::new(Tolerant(DecorrelateLateralJoin::new())));
                 rules.push(Arc::new(ApplyTheRest));
             }
+            // It takes rows that a join repeats for equal, though a volatile function may tell them apart.
+            "eliminate_join" => {}
+            "extract_equijoin_predicate" => rules.push(Arc::new(KeysOfEqualities)),
+            "replace_distinct_aggregate" | "eliminate_duplicated_expr" | "optimize_projections" => {
+                rules.extend([Arc::new(ForgetDependencies), rule]);
+            }
             "simplify_expressions" => rules.push(Arc::new(Simplify)),
             "push_down_filter" => rules.push(Arc::new(PlaceFilters)),
             _ => rules.push(rule),
@@ -170,28 +184,30 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
 }
 
 /// DataFusion's rules; before the first, what is cut alike is put together, and what may run beside the data goes there when the exchanges are placed.
-fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
-    let mut rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> =
-        vec![Arc::new(OwnRecursion), Arc::new(KeepCallOrder), Arc::new(Colocate)];
-    // Filters have their places, and no scan of ours takes one over.
-    for rule in PhysicalOptimizer::new().rules.into_iter().filter(|rule| !rule.name().starts_with("FilterPushdown")) {
-        let is_last = rule.name() == "EnsureCooperative";
-        let places_sorts = rule.name() == "EnsureRequirements";
-        if places_sorts {
-            rules.push(Arc::new(ForgetOuterConstants));
-            rules.push(Arc::new(KeepWrittenSorts));
-        }
-        if is_last {
-            // Projections have moved since, and tell other things of their columns.
-            rules.push(Arc::new(SortWhereOrderIsLost));
-            rules.push(Arc::new(PushIntoScatter));
-        }
-        rules.push(rule);
-        if places_sorts {
-            rules.push(Arc::new(SortWhereOrderIsLost));
-        }
-        if is_last {
-            rules.push(Arc::new(YieldBetweenBatches));
+fn physical_rules() -> Vec<PhysicalRule> {
+    let mut rules: Vec<PhysicalRule> = vec![Arc::new(OwnRecursion), Arc::new(KeepCallOrder), Arc::new(Colocate)];
+    for rule in PhysicalOptimizer::new().rules {
+        match rule.name() {
+            // Filters have their places, and no scan of ours takes one over.
+            name if name.starts_with("FilterPushdown") => {}
+            "EnsureRequirements" => rules.extend([
+                Arc::new(ForgetEquivalences) as PhysicalRule,
+                Arc::new(KeepWrittenSorts),
+                rule,
+                Arc::new(SortWhereOrderIsLost),
+            ]),
+            name @ "ProjectionPushdown" if rules.iter().any(|before| before.name() == name) => rules.push(Arc::new(PlaceProjections)),
+            "EnsureCooperative" => rules.extend([
+                // Projections have moved since, and tell other things of their columns.
+                Arc::new(SortWhereOrderIsLost) as PhysicalRule,
+                // Behind this, operators only change their places: orders stay, though less may be known of them.
+                Arc::new(SanityCheckPlan::new()),
+                Arc::new(PushIntoScatter),
+                rule,
+                Arc::new(YieldBetweenBatches),
+            ]),
+            "SanityCheckPlan" => {}
+            _ => rules.push(rule),
         }
     }
     rules.push(Arc::new(GatherUnions));

@@ -26,9 +26,9 @@ use rpc::worker_api::{FragmentPlan, FragmentRequest, PartitionRef};
 use crate::access::Route;
 use crate::codec;
 use crate::context::StatementContext;
+use crate::equivalences::has_grouping_sets;
 use crate::errors::raise;
 use crate::layout::{Layout, Slot, in_slots};
-use crate::outer_constants::has_grouping_sets;
 use crate::read_log::ReadLog;
 use crate::scan_exec::ScanExec;
 
@@ -89,7 +89,7 @@ impl ScatterExec {
     ) -> Self {
         let equivalences = match has_grouping_sets(&fragment) {
             true => EquivalenceProperties::new(fragment.schema()),
-            false => fragment.properties().eq_properties.clone(),
+            false => fragment.properties().eq_properties.clone().with_constraints(datafusion::common::Constraints::default()),
         };
         let properties = PlanProperties::new(
             equivalences,

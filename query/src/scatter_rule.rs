@@ -24,8 +24,10 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 
 use crate::codec;
+use crate::equivalences::{VaryingExec, tells_too_much};
 use crate::layout::Layout;
-use crate::outer_constants::{VaryingExec, tells_too_much};
+use crate::scan::ScanSpec;
+use crate::scan_exec::ScanExec;
 use crate::scatter_exec::{ScatterExec, limited};
 
 /// Pushes what stands right above scatters.
@@ -103,7 +105,7 @@ fn joined(join: &HashJoinExec) -> Result<Option<ScatterExec>> {
     let layout = joined_layout(join, l, r);
     let beside = left.beside(right)?;
     let inside = HashJoinExec::try_new(
-        beside.left,
+        without_order(beside.left)?,
         beside.right,
         join.on().to_vec(),
         join.filter().cloned(),
@@ -114,6 +116,15 @@ fn joined(join: &HashJoinExec) -> Result<Option<ScatterExec>> {
         false,
     )?;
     Ok(Some(ScatterExec::new(Arc::new(inside), beside.places, layout, beside.routes)))
+}
+
+/// A join's left side, whose scans tell no order: see [`crate::equivalences`].
+fn without_order(fragment: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+    let unordered = fragment.transform_up(|node| match node.downcast_ref::<ScanExec>().filter(|scan| scan.order().is_some()) {
+        Some(scan) => Ok(Transformed::yes(Arc::new(ScanExec::new(Arc::new(ScanSpec::clone(scan.spec())), node.schema())) as _)),
+        None => Ok(Transformed::no(node)),
+    });
+    Ok(unordered?.data)
 }
 
 /// Where the partition columns are behind a join, on a side whose rows all stay what they are.

@@ -57,8 +57,8 @@ fn chain_of(expr: &Expr) -> Option<Operator> {
     }
 }
 
-/// An expression whose NULL counts as FALSE.
-fn condition(expr: Expr) -> Result<Expr> {
+/// An expression whose NULL counts as FALSE, with its operands guarded.
+pub fn condition(expr: Expr) -> Result<Expr> {
     has_truth(expr, true, NESTING_MAX)
 }
 

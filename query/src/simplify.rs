@@ -121,6 +121,11 @@ impl Simplifier {
         };
         match (op, right.as_literal()) {
             (Eq | NotEq | Lt | LtEq | Gt | GtEq, Some(value)) if value.is_null() => lit(ScalarValue::Boolean(None)),
+            // DataFusion drops such an equality from a subquery that becomes a join, though it does not hold for NULL.
+            (Eq | NotEq, None) if left == right && left.contains_outer() && !left.is_volatile() => {
+                let equal = left.is_not_null().or(lit(ScalarValue::Boolean(None)));
+                if op == Eq { equal } else { negated(equal) }
+            }
             (IsDistinctFrom, Some(value)) if value.is_null() => left.is_not_null(),
             (IsNotDistinctFrom, Some(value)) if value.is_null() => left.is_null(),
             (Eq | NotEq, Some(ScalarValue::Boolean(Some(value)))) if *value == (op == Eq) => left,

@@ -78,6 +78,9 @@ impl Steps {
                 Expr::Case(Case::new(None, branches, case.else_expr.map(|result| self.lower(*result, &open).map(Box::new)).transpose()?))
             }
             Expr::ScalarFunction(mut call) if call.func.as_async().is_some() => {
+                if call.args.is_empty() && *reached != lit(true) {
+                    return Err(crate::errors::raise(Report::unsupported(format!("{} under a condition", call.func.name()))));
+                }
                 call.args = call.args.into_iter().map(|arg| self.once(arg, reached)).collect::<Result<_>>()?;
                 self.column(Expr::ScalarFunction(call))?
             }

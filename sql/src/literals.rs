@@ -95,7 +95,8 @@ fn run(bytes: &[u8], from: usize, belongs: impl Fn(u8) -> bool) -> usize {
 }
 
 fn integer(digits: &str) -> Option<Literal> {
-    if !digits.bytes().all(|b| b.is_ascii_digit()) {
+    // Behind a minus, the least integer has another type than its digits.
+    if !digits.bytes().all(|b| b.is_ascii_digit()) || digits.parse() == Ok(i32::MIN.unsigned_abs()) {
         return None;
     }
     digits.parse().map(Literal::Int4).or_else(|_| digits.parse().map(Literal::Int8)).ok()

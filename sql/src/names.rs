@@ -12,6 +12,7 @@ pub struct NamedValue {
     /// The parameter of the statement that has the value, from 1.
     pub parameter: usize,
     pub ty: SqlType,
+    pub collation: Option<common::collations::Collation>,
 }
 
 /// What a name means that is both a variable and a column.

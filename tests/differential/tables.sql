@@ -31,6 +31,12 @@ CREATE TABLE heap (x int, y int, z int);
 
 INSERT INTO heap VALUES (1, 2, 3), (NULL, NULL, NULL), (1, 2, 3), (3, NULL, 0), (2, 2, 1);
 
+CREATE TABLE mixed (x bigint PRIMARY KEY, y numeric(4), z float8) PARTITION BY HASH (x) WITH (partitions = 16);
+
+CREATE INDEX ON mixed (y);
+
+INSERT INTO mixed VALUES (0, 2, 1), (1, NULL, 1), (2, 2, NULL), (4, 1, 3);
+
 CREATE TABLE vacant (x int PRIMARY KEY, y int, z int);
 
 CREATE TYPE pair AS (a numeric(4,1), b char(3));

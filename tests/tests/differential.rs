@@ -31,6 +31,8 @@ const WORKERS: u32 = 3;
 const CONNECTIONS: usize = 2;
 /// What PostgreSQL may take for a statement.
 const STATEMENT_TIMEOUT: &str = "ALTER DATABASE differential SET statement_timeout = '3s'";
+/// Partita, which may be a debug build, has longer.
+const PARTITA_STATEMENT_TIMEOUT: &str = "ALTER ROLE CURRENT_USER SET statement_timeout = '30s'";
 const UNNAMED_SHOWN_MAX: usize = 40;
 
 #[test]
@@ -44,6 +46,7 @@ fn postgresql_and_partita_answer_alike() {
     let directory = tempfile::Builder::new().prefix("partita-differential-").tempdir().unwrap();
     let partita = Partita::start(directory.path(), WORKERS).unwrap();
     let (mut expected, mut found) = (Client::connect(&expected_at).unwrap(), Client::connect(partita.address()).unwrap());
+    found.execute(PARTITA_STATEMENT_TIMEOUT).unwrap();
     for sql in tables(&values) {
         expected.execute(&without_partita_clauses(&sql)).and_then(|_| found.execute(&sql)).unwrap_or_else(|error| panic!("{sql}: {error}"));
     }

@@ -37,6 +37,8 @@ const ALL_SECONDS: u32 = SECONDS | FRACTION;
 const DATE: u32 = YEAR | MONTH | DAY_OF_MONTH;
 const TIME: u32 = HOURS | MINUTES | ALL_SECONDS;
 
+const DAYS_OF_400_YEARS: i64 = 146_097;
+
 /// The offsets of a clock that is meant by a zone in the text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ZoneField {
@@ -213,7 +215,7 @@ impl<'a> Decoder<'a> {
             return Err(FieldError::BadFormat);
         }
         let time = clock(text, false)?;
-        if time_overflows(time.hour, time.minute, time.second, time.micros) {
+        if !self.time_only && time_overflows(time.hour, time.minute, time.second, time.micros) {
             return Err(FieldError::FieldOverflow);
         }
         (self.hour, self.minute, self.second, self.micros) = (time.hour, time.minute, time.second, time.micros);
@@ -239,6 +241,7 @@ impl<'a> Decoder<'a> {
     fn labelled(&mut self, label: Unit, text: &str) -> Step {
         let (number, rest) = leading_i32(text)?;
         let value = number.unwrap_or(0);
+        self.outcome = Outcome::Fields;
         let takes_fraction = matches!(label, Unit::Julian | Unit::Time | Unit::Second);
         if !(rest.is_empty() || rest.starts_with('.') && takes_fraction) {
             return Err(FieldError::BadFormat);
@@ -446,6 +449,9 @@ impl<'a> Decoder<'a> {
         let Some(meaning) = keyword(text) else { return self.zone_word(text) };
         match meaning {
             Keyword::Ignored => Ok(0),
+            Keyword::Weekday | Keyword::Month(_) | Keyword::Today | Keyword::Tomorrow | Keyword::Yesterday if self.time_only => {
+                Err(FieldError::BadFormat)
+            }
             Keyword::Month(month) => {
                 let mut found = MONTH;
                 if self.has(MONTH) && !self.text_month && !self.has(DAY_OF_MONTH) && (1..=31).contains(&self.month) {
@@ -463,7 +469,6 @@ impl<'a> Decoder<'a> {
                 }
                 Ok(DST_AFTER_ZONE)
             }
-            Keyword::Weekday if self.time_only => Err(FieldError::BadFormat),
             Keyword::Weekday => Ok(WEEKDAY),
             Keyword::Am | Keyword::Pm => {
                 self.pm = Some(meaning == Keyword::Pm);
@@ -502,6 +507,7 @@ impl<'a> Decoder<'a> {
     }
 
     fn relative(&mut self, meaning: Keyword) -> u32 {
+        self.outcome = Outcome::Fields;
         if meaning == Keyword::Zulu {
             self.set_time(0);
             self.zone = Some(ZoneField::Offset(0));
@@ -558,7 +564,7 @@ impl<'a> Decoder<'a> {
                 self.year = 1 - self.year;
             } else if self.two_digits {
                 self.year += if self.year < 70 { 2000 } else { 1900 };
-            } else if self.year <= 0 && self.outcome == Outcome::Fields {
+            } else if self.year <= 0 {
                 return Err(FieldError::FieldOverflow);
             }
         }
@@ -566,9 +572,7 @@ impl<'a> Decoder<'a> {
             let civil = civil_from_days(days_from_civil(self.year, 1, 1) + self.day_of_year - 1);
             (self.year, self.month, self.day) = (civil.year, civil.month, civil.day);
         }
-        if self.outcome != Outcome::Fields {
-            return Ok(());
-        }
+
         if self.has(MONTH) && !(1..=12).contains(&self.month) || self.has(DAY_OF_MONTH) && !(1..=31).contains(&self.day) {
             return Err(FieldError::MonthDayOverflow);
         }
@@ -709,7 +713,8 @@ pub fn parse_timetz(text: &str, settings: &FormatSettings) -> Result<TimeTz, Val
     let time = decoder.time();
     // The date tells whether it is summer: the text's, or today's.
     let day = if decoder.has(DATE) { decoder.days() } else { split(zone::to_local(settings.time_zone, settings.transaction_micros)).0 };
-    let local = day * DAY + time;
+    // Far in the future, the rules repeat with the calendar.
+    let local = day.min(day % DAYS_OF_400_YEARS + DAYS_OF_400_YEARS).saturating_mul(DAY) + time;
     let offset = match decoder.zone {
         Some(ZoneField::Offset(offset)) => i32::try_from(offset).map_err(|_| out_of_range("time", text))?,
         Some(ZoneField::Zone(zone)) => zone::offset_at_local(zone, local),

@@ -246,7 +246,9 @@ pub fn convert_to(text: &str, name: &str) -> Result<Vec<u8>, ValueError> {
 
 /// Bytes from one encoding in another.
 pub fn convert(bytes: &[u8], from: &str, to: &str) -> Result<Vec<u8>, ValueError> {
-    let (_, target) = (charset(from, "source ")?, charset(to, "destination ")?);
+    let (source, target) = (charset(from, "source ")?, charset(to, "destination ")?);
+    // SQL_ASCII says nothing of its bytes: they need only be valid where they go.
+    let from = if source == Charset::Ascii { to } else { from };
     if target == Charset::Ascii { Ok(bytes.to_vec()) } else { convert_to(&convert_from(bytes, from)?, to) }
 }
 

@@ -89,7 +89,7 @@ fn change(a: &str, path: &[Option<&str>], what: &Change, in_scalar: &str) -> Res
         return Err(bad_argument(in_scalar));
     }
     // Where there is nothing to replace, the path is not looked at.
-    let is_idle = matches!(a, "[]" | "{}") && matches!(what, Change::Set { create: false, .. });
+    let is_idle = matches!(a, "[]" | "{}") && matches!(what, Change::Set { create: false, .. } | Change::Delete);
     if !path.is_empty() && !is_idle {
         change_at(&mut value, path, 0, what)?;
     }

@@ -68,7 +68,8 @@ impl PosixZone {
         let daylight = if rest.is_empty() {
             None
         } else {
-            let name = take_name(&mut rest, place)?;
+            let is_named = !rest.starts_with(['+', '-', ',']);
+            let name = take_name(&mut rest, place).filter(|_| is_named)?;
             let has_offset = !rest.is_empty() && !rest.starts_with(',');
             let offset = if has_offset { -i32::try_from(take_clock(&mut rest)?).ok()? } else { standard.offset + 3600 };
             let changes = if rest.is_empty() { USUAL_CHANGES } else { rest.strip_prefix(',')? };

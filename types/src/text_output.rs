@@ -166,7 +166,7 @@ pub fn format_float8(value: f64, extra_float_digits: i32, out: &mut Vec<u8>) {
         if value.trunc() == value && value.abs() < 1e15 && (value != 0.0 || value.is_sign_positive()) {
             return put_integer(value as i64, out);
         }
-        return put_decimal(ryu::Buffer::new().format_finite(value), FLOAT8_DIGITS, out);
+        return put_shortest(value, f64::MANTISSA_DIGITS, FLOAT8_DIGITS, out);
     }
     let digits = (FLOAT8_DIGITS + extra_float_digits).max(1);
     put_decimal(&format!("{value:.*e}", (digits - 1) as usize), digits, out);
@@ -178,10 +178,30 @@ pub fn format_float4(value: f32, extra_float_digits: i32, out: &mut Vec<u8>) {
         return;
     }
     if extra_float_digits > 0 {
-        return put_decimal(ryu::Buffer::new().format_finite(value), FLOAT4_DIGITS, out);
+        return put_shortest(value, f32::MANTISSA_DIGITS, FLOAT4_DIGITS, out);
     }
     let digits = (FLOAT4_DIGITS + extra_float_digits).max(1);
     put_decimal(&format!("{value:.*e}", (digits - 1) as usize), digits, out);
+}
+
+/// Appends the shortest decimal that is nearer to a float than to any other. One that lies midway between two would be read back as the even one, but
+/// PostgreSQL does not write it: 1e23 is `9.999999999999999e+22`.
+fn put_shortest<F: ryu::Float + std::str::FromStr + Into<f64>>(value: F, mantissa_bits: u32, limit: i32, out: &mut Vec<u8>) {
+    /// Midpoints are short only where they are whole, and have the fives of their power of ten in the mantissa.
+    const MIDWAY_MAX: f64 = 1e41;
+    let (mut buffer, wide): (_, f64) = (ryu::Buffer::new(), value.into());
+    let shortest = buffer.format_finite(value);
+    if !((1_u64 << mantissa_bits) as f64..MIDWAY_MAX).contains(&wide.abs()) {
+        return put_decimal(shortest, limit, out);
+    }
+    let is_inside = |text: &str| {
+        let step = bigdecimal::BigDecimal::new(1.into(), 1);
+        let reads_back = |near: bigdecimal::BigDecimal| near.to_string().parse::<F>().is_ok_and(|read| read.into() == wide);
+        text.parse::<bigdecimal::BigDecimal>().is_ok_and(|exact| reads_back(&exact - &step) && reads_back(exact + step))
+    };
+    let longer = (0..=FLOAT8_DIGITS as usize + 1).map(|digits| format!("{wide:.digits$e}"));
+    let inside = std::iter::once(shortest.to_owned()).chain(longer).find(|text| is_inside(text));
+    put_decimal(inside.as_deref().unwrap_or(shortest), limit, out);
 }
 
 fn put_special_float(value: f64, out: &mut Vec<u8>) -> bool {

@@ -172,6 +172,12 @@ impl Planner<'_> {
         RowExpression::compile(expr, &[("t", types)], self.parameters, ty, self.settings).map(Some)
     }
 
+    /// The same for WHERE over a table's rows.
+    pub(super) fn filter(&self, condition: &Expr, target: &TargetTable) -> Result<Option<RowExpression>, Report> {
+        let guarded = query::short_circuit::condition(condition.clone()).map_err(|e| query::errors::report(&e))?;
+        self.compile(&guarded, &Self::visible_types(target), Scalar::Bool.into())
+    }
+
     /// The types of a visible row.
     pub(super) fn visible_types(target: &TargetTable) -> Vec<SqlType> {
         target.visible.iter().map(|&at| target.row_types[at]).collect()
@@ -179,7 +185,6 @@ impl Planner<'_> {
 
     fn key(&self, target: &Arc<TargetTable>, filter: Option<&Expr>) -> Result<Option<PointKey>, Report> {
         let Some(filter) = filter else { return Ok(None) };
-        let types = Self::visible_types(target);
         let conjuncts = split_conjunction(filter);
         let mut key = Vec::with_capacity(target.key_places.len());
         let mut used = 0;
@@ -197,7 +202,7 @@ impl Planner<'_> {
         let residual = if used == conjuncts.len() {
             None
         } else {
-            match self.compile(filter, &types, Scalar::Bool.into())? {
+            match self.filter(filter, target)? {
                 Some(residual) => Some(residual),
                 None => return Ok(None),
             }

@@ -95,7 +95,7 @@ impl RangeSelect {
         let Some(outputs) = planner.outputs(&target, select, &types)? else { return Ok(None) };
         let mut filter = None;
         if let Some(condition) = &select.filter {
-            let Some(compiled) = planner.compile(condition, &Planner::visible_types(&target), Scalar::Bool.into())? else {
+            let Some(compiled) = planner.filter(condition, &target)? else {
                 return Ok(None);
             };
             filter = Some(compiled);

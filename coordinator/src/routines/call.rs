@@ -12,7 +12,7 @@ use common::ids::{CatalogVersion, Oid};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::context::SessionSettings;
-use functions::routines::{as_call, set};
+use functions::routines::{Invocation, as_call, set};
 use futures::future::BoxFuture;
 use plpgsql::tree::{Fragment, VariableId};
 use plpgsql::{Returns, Signature};
@@ -62,8 +62,7 @@ struct Ready {
     routine: Arc<Routine>,
     /// The catalog that its variables' types are of.
     version: (CatalogVersion, u64),
-    types: Vec<SqlType>,
-    result: SqlType,
+    invocation: Invocation,
     instance: Arc<Instance>,
     /// The statements of a function in SQL.
     statements: Option<Vec<Fragment>>,
@@ -86,7 +85,7 @@ impl Ready {
     fn checked_value(&self, value: Datum, settings: &SessionSettings) -> Result<Datum, Report> {
         let is_row = self.routine.kind == RoutineKind::Procedure || self.routine.outputs().nth(1).is_some();
         let checked = if is_row {
-            Slot::row(self.result, &value).and_then(|mut row| {
+            Slot::row(self.invocation.result, &value).and_then(|mut row| {
                 if let Slot::Row(_, Some(columns)) = &mut row {
                     take_all(columns, &self.result_domains, settings)?;
                 }
@@ -156,49 +155,31 @@ impl Drop for Depth {
 }
 
 /// Runs a function for the arguments of several rows.
-pub(super) async fn run_for_rows(
-    session: &mut Session,
-    oid: Oid,
-    types: &[SqlType],
-    result: SqlType,
-    rows: Vec<Vec<Datum>>,
-) -> Result<Vec<Datum>, Report> {
+pub(super) async fn run_for_rows(session: &mut Session, invocation: &Invocation, rows: Vec<Vec<Datum>>) -> Result<Vec<Datum>, Report> {
     let mut answers = Vec::with_capacity(rows.len());
     for row in rows {
-        answers.push(run(session, oid, types, result, row).await?);
+        answers.push(run(session, invocation, row).await?);
     }
     Ok(answers)
 }
 
 /// Runs a function: its value, or the rows of its set as an array.
-pub(super) fn run<'a>(
-    session: &'a mut Session,
-    oid: Oid,
-    types: &'a [SqlType],
-    result: SqlType,
-    arguments: Vec<Datum>,
-) -> BoxFuture<'a, Result<Datum, Report>> {
-    on_stack(run_here(session, oid, types, result, arguments))
+pub(super) fn run<'a>(session: &'a mut Session, invocation: &'a Invocation, arguments: Vec<Datum>) -> BoxFuture<'a, Result<Datum, Report>> {
+    on_stack(run_here(session, invocation, arguments))
 }
 
-async fn run_here(session: &mut Session, oid: Oid, types: &[SqlType], result: SqlType, arguments: Vec<Datum>) -> Result<Datum, Report> {
+async fn run_here(session: &mut Session, invocation: &Invocation, arguments: Vec<Datum>) -> Result<Datum, Report> {
     let _depth = deeper(session)?;
     // What a function does belongs to the transaction of who calls it.
     session.open_block(true);
     let outer = session.set_aside_events();
-    let answer = run_ready(session, oid, (types, result), arguments, false).await;
+    let answer = run_ready(session, invocation, arguments, false).await;
     session.resume_events(outer);
     answer
 }
 
-async fn run_ready(
-    session: &mut Session,
-    oid: Oid,
-    types: (&[SqlType], SqlType),
-    arguments: Vec<Datum>,
-    is_outermost: bool,
-) -> Result<Datum, Report> {
-    let state = session.state();
+async fn run_ready(session: &mut Session, invocation: &Invocation, arguments: Vec<Datum>, is_outermost: bool) -> Result<Datum, Report> {
+    let (state, oid) = (session.state(), invocation.oid);
     // Binding has looked at the functions that a statement names, and not at those of casts, domains, defaults and the like.
     if !session.programs.steps.contains(&oid) {
         check_routine(&state, session.role(), oid)?;
@@ -210,7 +191,7 @@ async fn run_ready(
     let has_entered = routine.map_or(Ok(false), |routine| definer::enter(session, &routine))?;
     // What it has taken on would not outlast the transaction.
     let outer = std::mem::replace(&mut session.programs.steps, steps);
-    let answer = run_entered(session, oid, types, arguments, is_outermost && !has_entered).await;
+    let answer = run_entered(session, invocation, arguments, is_outermost && !has_entered).await;
     session.programs.steps = outer;
     if has_entered {
         definer::leave(session);
@@ -220,12 +201,11 @@ async fn run_ready(
 
 async fn run_entered(
     session: &mut Session,
-    oid: Oid,
-    (types, result): (&[SqlType], SqlType),
+    invocation: &Invocation,
     mut arguments: Vec<Datum>,
     is_outermost: bool,
 ) -> Result<Datum, Report> {
-    let ready = ready(session, oid, types, result)?;
+    let ready = ready(session, invocation)?;
     let has_domains = !ready.argument_domains.is_empty() || !ready.result_domains.is_empty();
     let settings = has_domains.then(|| session.expression_settings());
     if let Some(settings) = &settings {
@@ -233,7 +213,7 @@ async fn run_entered(
     }
     let given = given(&ready, arguments)?;
     let mut interpreter = Interpreter::new(session, Arc::clone(&ready.instance), given, is_outermost);
-    interpreter.result = result;
+    interpreter.result = invocation.result;
     interpreter.outputs = outputs(&ready.routine);
     let answer = match &ready.statements {
         Some(statements) => interpreter.sql_function(&ready.routine, statements).await?,
@@ -258,7 +238,7 @@ fn outputs(routine: &Routine) -> Vec<VariableId> {
 fn given(ready: &Ready, arguments: Vec<Datum>) -> Result<Vec<Slot>, Report> {
     let shapes = ready.instance.declared[1..=ready.routine.arguments.len()].iter().map(|declared| declared.shape);
     let mut slots: Vec<Slot> = shapes.map(Slot::empty).collect();
-    for (((at, _), value), ty) in inputs(&ready.routine).zip(arguments).zip(&ready.types) {
+    for (((at, _), value), ty) in inputs(&ready.routine).zip(arguments).zip(&ready.invocation.types) {
         slots[at] = match Shape::of(*ty) {
             Shape::Row(_) => Slot::row(*ty, &value)?,
             Shape::Value(ty) => Slot::Value(ty, value),
@@ -267,18 +247,22 @@ fn given(ready: &Ready, arguments: Vec<Datum>) -> Result<Vec<Slot>, Report> {
     Ok(slots)
 }
 
-fn ready(session: &mut Session, oid: Oid, types: &[SqlType], result: SqlType) -> Result<Arc<Ready>, Report> {
-    let view = session.view();
+fn ready(session: &mut Session, invocation: &Invocation) -> Result<Arc<Ready>, Report> {
+    let (view, oid) = (session.view(), invocation.oid);
     let version = (view.state().version(), view.number());
     let known = session.programs.ready.get(&oid).and_then(|all| {
-        all.iter().find(|ready| ready.version == version && are_same(&ready.types, types) && ready.result == result).map(Arc::clone)
+        all.iter()
+            .find(|ready| {
+                ready.version == version && ready.invocation == *invocation && have_same_columns(&ready.invocation.types, &invocation.types)
+            })
+            .map(Arc::clone)
     });
     if let Some(known) = known {
         return Ok(known);
     }
     let missing = || Report::new(SqlState::UNDEFINED_FUNCTION, format!("function with OID {oid} does not exist"));
     let routine = Arc::clone(view.state().routine(oid).ok_or_else(missing)?);
-    let ready = Arc::new(prepare(session, routine, version, types, result)?);
+    let ready = Arc::new(prepare(session, routine, version, invocation)?);
     let programs = &mut session.programs.ready;
     if programs.len() >= PROGRAMS_MAX {
         programs.clear();
@@ -289,19 +273,14 @@ fn ready(session: &mut Session, oid: Oid, types: &[SqlType], result: SqlType) ->
     Ok(ready)
 }
 
-/// Whether types are the same, rows without a name by their columns.
-fn are_same(these: &[SqlType], those: &[SqlType]) -> bool {
+/// Whether the rows among equal types have the same columns: those without a name need not.
+fn have_same_columns(these: &[SqlType], those: &[SqlType]) -> bool {
     let columns = |ty: &SqlType| ty.element().row_definition().map(|row| &row.attributes);
-    these == those && these.iter().zip(those).all(|(this, that)| columns(this) == columns(that))
+    these.iter().zip(those).all(|(this, that)| columns(this) == columns(that))
 }
 
-fn prepare(
-    session: &Session,
-    routine: Arc<Routine>,
-    version: (CatalogVersion, u64),
-    types: &[SqlType],
-    result: SqlType,
-) -> Result<Ready, Report> {
+fn prepare(session: &Session, routine: Arc<Routine>, version: (CatalogVersion, u64), invocation: &Invocation) -> Result<Ready, Report> {
+    let (types, result) = (&invocation.types, invocation.result);
     let routine = match &routine.aggregate {
         Some(aggregate) => Arc::new(super::aggregates::program(&routine, aggregate, types)?),
         None => routine,
@@ -338,13 +317,13 @@ fn prepare(
         .collect();
     let shown: Vec<String> = types.iter().map(|ty| ty.plain_name()).collect();
     let name = format!("{}({})", routine.name, shown.join(","));
-    let instance = Arc::new(Instance::new(session, name, program, &shapes)?);
+    let instance = Arc::new(Instance::new(session, name, program, &shapes)?.collated(invocation.collation));
     let settings = session.expression_settings();
     let argument_domains = DomainValue::among(inputs(&routine).map(|(_, argument)| &argument.ty), &settings)?;
     let of_outputs: Vec<&RoutineType> = routine.outputs().map(|argument| &argument.ty).collect();
     let of_result = if of_outputs.is_empty() { vec![&routine.result] } else { of_outputs };
     let result_domains = DomainValue::among(of_result.into_iter(), &settings)?;
-    Ok(Ready { routine, version, types: types.to_vec(), result, instance, statements, argument_domains, result_domains })
+    Ok(Ready { routine, version, invocation: invocation.clone(), instance, statements, argument_domains, result_domains })
 }
 
 /// Whether a routine can be run at all: its syntax, and for SQL its statements too.
@@ -357,7 +336,8 @@ pub(crate) fn check(session: &mut Session, routine: Routine) -> Result<(), Repor
     let (RoutineType::Value(result), _) = super::signature::result(&routine) else { return Ok(()) };
     // What its names mean is a matter of its own settings.
     let has_entered = definer::enter(session, &routine)?;
-    let ready = prepare(session, Arc::new(routine), (CatalogVersion(0), 0), &types, result);
+    let invocation = Invocation { oid: routine.oid, types, result, collation: None };
+    let ready = prepare(session, Arc::new(routine), (CatalogVersion(0), 0), &invocation);
     let checked = ready.and_then(|ready| if ready.statements.is_some() { check_sql(session, &ready) } else { Ok(()) });
     if has_entered {
         definer::leave(session);
@@ -370,7 +350,7 @@ fn check_sql(session: &Session, ready: &Ready) -> Result<(), Report> {
     let slots: Vec<Slot> = ready.instance.declared.iter().map(|declared| Slot::empty(declared.shape)).collect();
     let mut columns: Arc<[OutputColumn]> = Arc::from([]);
     for (statement, fragment) in parse_statements(&ready.routine.body)?.iter().zip(ready.statements.iter().flatten()) {
-        let names = VariableNames::new(&fragment.scope, ready.instance.program.conflict, &slots);
+        let names = VariableNames::new(&fragment.scope, &ready.instance, &slots);
         match session.prepare(&statement.with_names(Arc::new(names)), Vec::new()) {
             Ok(prepared) => columns = Arc::clone(prepared.columns()),
             // It may call itself, and is not there yet.
@@ -379,14 +359,14 @@ fn check_sql(session: &Session, ready: &Ready) -> Result<(), Report> {
         }
     }
     let detail = match &*columns {
-        _ if ready.result.scalar == Scalar::Void => return Ok(()),
+        _ if ready.invocation.result.scalar == Scalar::Void => return Ok(()),
         [] => "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.".to_owned(),
-        _ if ready.result.scalar.is_row() => return Ok(()),
-        [only] if is_assignable(only.ty, ready.result, &session.expression_settings()) => return Ok(()),
+        _ if ready.invocation.result.scalar.is_row() => return Ok(()),
+        [only] if is_assignable(only.ty, ready.invocation.result, &session.expression_settings()) => return Ok(()),
         [only] => format!("Actual return type is {}.", only.ty.plain_name()),
         _ => "Final statement must return exactly one column.".to_owned(),
     };
-    let message = format!("return type mismatch in function declared to return {}", ready.result.plain_name());
+    let message = format!("return type mismatch in function declared to return {}", ready.invocation.result.plain_name());
     let mut error = Report::new(SqlState::INVALID_FUNCTION_DEFINITION, message).with_detail(detail);
     add_context(&mut error, &format!("SQL function \"{}\"", ready.routine.name));
     Err(error)
@@ -499,7 +479,7 @@ pub(crate) async fn procedure(
     if call.columns.is_empty() {
         return Ok(StatementResult::Command("CALL".into()));
     }
-    let Slot::Row(_, Some(values)) = Slot::row(called.result, &row)? else {
+    let Slot::Row(_, Some(values)) = Slot::row(called.invocation.result, &row)? else {
         return Err(Report::internal("a procedure gave no row"));
     };
     Ok(StatementResult::Rows {
@@ -518,12 +498,12 @@ async fn called_procedure(
 ) -> Result<Datum, Report> {
     let types = &prepared.bound.parameters;
     let mut arguments = Vec::with_capacity(call.args.len());
-    for (expr, ty) in call.args.iter().zip(call.types) {
+    for (expr, ty) in call.args.iter().zip(&call.invocation.types) {
         let settings = session.expression_settings();
         let argument = Expression::new(expr, *ty, types, &settings)?;
         let argument = argument.ok_or_else(|| Report::unsupported("an argument of this kind in CALL"))?;
         arguments.push(argument.compute(session, &prepared.view, types, parameters).await?);
     }
     let _depth = deeper(session)?;
-    run_ready(session, call.oid, (call.types, call.result), arguments, is_alone).await
+    run_ready(session, &call.invocation, arguments, is_alone).await
 }

@@ -7,13 +7,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use arrow::record_batch::RecordBatch;
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::Oid;
 use common::sqlstate::SqlState;
-use common::types::SqlType;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::LogicalPlan;
 use functions::domains::checks_by_routines;
-use functions::routines::as_call;
+use functions::routines::{Invocation, as_call};
 use futures::StreamExt;
 use query::context::StatementContext;
 use tokio::sync::{mpsc, oneshot};
@@ -33,9 +31,7 @@ static WAITING: AtomicUsize = AtomicUsize::new(0);
 
 /// A function that is to be run for some rows.
 pub(crate) struct Request {
-    routine: Oid,
-    types: Vec<SqlType>,
-    result: SqlType,
+    invocation: Invocation,
     rows: Vec<Vec<Datum>>,
     answer: oneshot::Sender<Result<Vec<Datum>, Report>>,
 }
@@ -54,14 +50,14 @@ impl Drop for Waiting {
 
 impl Caller {
     /// Has a function run, and waits.
-    pub(crate) fn call(&self, routine: Oid, types: &[SqlType], result: SqlType, rows: Vec<Vec<Datum>>) -> Result<Vec<Datum>, Report> {
+    pub(crate) fn call(&self, invocation: Invocation, rows: Vec<Vec<Datum>>) -> Result<Vec<Datum>, Report> {
         let before = WAITING.fetch_add(1, Ordering::Relaxed);
         let _waiting = Waiting;
         if before >= WAITING_MAX {
             return Err(Report::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded"));
         }
         let (answer, answered) = oneshot::channel();
-        let request = Request { routine, types: types.to_vec(), result, rows, answer };
+        let request = Request { invocation, rows, answer };
         let gone = || Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request");
         crate::sequences::wait(async {
             self.0.send(request).await.map_err(|_| gone())?;
@@ -103,8 +99,8 @@ pub(crate) async fn serve(
         tokio::select! {
             biased;
             Some(request) = calls.recv() => {
-                let Request { routine, types, result, rows, answer } = request;
-                let answers = Box::pin(call::run_for_rows(session, routine, &types, result, rows)).await;
+                let Request { invocation, rows, answer } = request;
+                let answers = Box::pin(call::run_for_rows(session, &invocation, rows)).await;
                 // Whoever has asked may have been given up.
                 let _ = answer.send(answers);
             }

@@ -144,10 +144,8 @@ impl Interpreter<'_> {
     }
 
     fn bind_statement(&self, statement: &ParsedStatement, fragment: &Fragment) -> Result<Bound, Report> {
-        let names = Arc::new(
-            VariableNames::new(&fragment.scope, self.instance.program.conflict, &self.slots)
-                .with_rows(&self.session.transition_tables.rows),
-        );
+        let names =
+            Arc::new(VariableNames::new(&fragment.scope, &self.instance, &self.slots).with_rows(&self.session.transition_tables.rows));
         let prepared = self.session.prepare(&statement.with_names(Arc::<VariableNames>::clone(&names)), Vec::new())?;
         Ok(Bound { prepared, uses: names.uses(), to: None, expression: None })
     }
@@ -196,7 +194,8 @@ impl Interpreter<'_> {
     fn output_targets(&self, prepared: &Prepared, call: &BoundCall, fragment: &Fragment) -> Result<Vec<Target>, Report> {
         let Syntax::Routine(statement) = &prepared.statement.syntax else { return Err(Report::internal("CALL of something else")) };
         let RoutineStatement::Call(function) = statement.as_ref() else { return Err(Report::internal("CALL of something else")) };
-        let called = functions::routines::as_call(&call.call).and_then(|called| prepared.view.state().routine(called.oid).cloned());
+        let called =
+            functions::routines::as_call(&call.call).and_then(|called| prepared.view.state().routine(called.invocation.oid).cloned());
         let called = called.ok_or_else(|| Report::internal("a procedure has gone"))?;
         let FunctionArguments::List(list) = &function.args else { return Ok(Vec::new()) };
         let mut targets = Vec::new();

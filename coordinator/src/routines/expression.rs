@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
 use functions::context::{CatalogLookup, SessionSettings};
 use functions::domains::checks_by_routines;
-use functions::routines::{as_call, has_call};
+use functions::routines::{Invocation, as_call, has_call};
 use futures::future::BoxFuture;
 use query::row_expression::{RowExpression, is_volatile};
 
@@ -28,10 +27,8 @@ const INPUTS: &str = "c";
 pub(crate) enum Expression {
     Plain(Plain),
     Call {
-        oid: Oid,
+        invocation: Invocation,
         is_strict: bool,
-        types: Vec<SqlType>,
-        result: SqlType,
         args: Vec<Expression>,
     },
     /// The first branch whose condition holds.
@@ -100,9 +97,9 @@ impl Expression {
             if call.returns_set {
                 return Ok(None);
             }
-            let args = call.args.iter().zip(call.types).map(|(arg, ty)| part(arg, *ty)).collect::<Result<Option<Vec<_>>, Report>>()?;
-            let (types, result) = (call.types.to_vec(), call.result);
-            return Ok(args.map(|args| Self::Call { oid: call.oid, is_strict: call.is_strict, types, result, args }));
+            let args =
+                call.args.iter().zip(&call.invocation.types).map(|(arg, ty)| part(arg, *ty)).collect::<Result<Option<Vec<_>>, Report>>()?;
+            return Ok(args.map(|args| Self::Call { invocation: call.invocation, is_strict: call.is_strict, args }));
         }
         match expr {
             Expr::Alias(alias) => part(&alias.expr, ty),
@@ -134,7 +131,7 @@ impl Expression {
         let (mut calls, mut types, mut is_conditional) = (Vec::new(), Vec::new(), false);
         let replaced = expr.clone().transform_down(|part| {
             if let Some(call) = as_call(&part) {
-                types.push(call.result);
+                types.push(call.invocation.result);
                 is_conditional |= call.returns_set;
                 let column = Column::new(Some(TableReference::bare(INPUTS)), calls.len().to_string());
                 calls.push(part);
@@ -165,7 +162,7 @@ impl Expression {
         Box::pin(async move {
             match self {
                 Self::Plain(plain) => plain.compute(session, view, types, parameters, &[]),
-                Self::Call { oid, is_strict, types: of, result, args } => {
+                Self::Call { invocation, is_strict, args } => {
                     let mut values = Vec::with_capacity(args.len());
                     for arg in args {
                         values.push(arg.compute(session, view, types, parameters).await?);
@@ -173,7 +170,7 @@ impl Expression {
                     if *is_strict && values.iter().any(Datum::is_null) {
                         return Ok(Datum::Null);
                     }
-                    call::run(session, *oid, of, *result, values).await
+                    call::run(session, invocation, values).await
                 }
                 Self::Case { branches, otherwise } => {
                     for (when, then) in branches {

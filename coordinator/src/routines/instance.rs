@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use common::collations::Collation;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
@@ -44,6 +45,8 @@ pub(crate) struct Instance {
     pub(super) name: String,
     pub(super) program: Program,
     pub(super) declared: Vec<Declared>,
+    /// Of each variable, where it is not the database's.
+    pub(super) collations: Vec<Option<Collation>>,
     bound: Mutex<Vec<Option<Arc<Bound>>>>,
 }
 
@@ -71,7 +74,16 @@ impl Instance {
             declared.push(found);
         }
         let fragments = program.fragments;
-        Ok(Self { name, program, declared, bound: Mutex::new(vec![None; fragments]) })
+        let named =
+            |parts: &Vec<String>| sql::bind::collation::named_collation(&object_name(parts), &settings).map_err(|error| error.report());
+        let collations =
+            program.variables.iter().map(|variable| variable.collation.as_ref().map(named).transpose()).collect::<Result<_, _>>()?;
+        Ok(Self { name, program, declared, collations, bound: Mutex::new(vec![None; fragments]) })
+    }
+
+    /// The same for a call in a collation, which the variables take that name none.
+    pub(super) fn collated(self, of_call: Option<Collation>) -> Self {
+        Self { collations: self.collations.iter().map(|own| own.or(of_call)).collect(), ..self }
     }
 
     /// What was made of a piece of SQL.
@@ -131,9 +143,12 @@ fn missing_column(column: &str, relation: &str) -> Report {
     Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{column}\" of relation \"{relation}\" does not exist"))
 }
 
+fn object_name(parts: &[String]) -> ObjectName {
+    ObjectName::from(parts.iter().map(|part| Ident::with_quote('"', part)).collect::<Vec<_>>())
+}
+
 fn relation(session: &Session, parts: &[String], settings: &SessionSettings) -> Result<Arc<sql::schema::RelationInfo>, Report> {
-    let name = ObjectName::from(parts.iter().map(|part| Ident::with_quote('"', part)).collect::<Vec<_>>());
-    sql::find_relation(&name, session.view().as_ref(), settings).map_err(|error| error.report())
+    sql::find_relation(&object_name(parts), session.view().as_ref(), settings).map_err(|error| error.report())
 }
 
 impl Declared {

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use common::collations::Collation;
 use common::composites::RowType;
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -11,6 +12,7 @@ use plpgsql::scope::Scope;
 use plpgsql::tree::{Conflict, VariableId};
 use sql::names::{NamedValue, Names, Preference};
 
+use super::instance::Instance;
 use super::slots::{Shape, Slot};
 
 /// A variable, or a column of one, that a piece of SQL uses.
@@ -29,15 +31,17 @@ pub(super) struct VariableNames {
     scope: Scope,
     conflict: Conflict,
     shapes: Vec<Shape>,
+    collations: Vec<Option<Collation>>,
     uses: Mutex<Vec<Use>>,
     /// The tables of a trigger.
     rows: HashMap<String, RowType>,
 }
 
 impl VariableNames {
-    pub(super) fn new(scope: &Scope, conflict: Conflict, slots: &[Slot]) -> Self {
+    pub(super) fn new(scope: &Scope, instance: &Instance, slots: &[Slot]) -> Self {
+        let (conflict, collations) = (instance.program.conflict, instance.collations.clone());
         let shapes = slots.iter().map(Slot::shape).collect();
-        Self { scope: scope.clone(), conflict, shapes, uses: Mutex::default(), rows: HashMap::new() }
+        Self { scope: scope.clone(), conflict, shapes, collations, uses: Mutex::default(), rows: HashMap::new() }
     }
 
     /// With the tables that a trigger's function has.
@@ -57,7 +61,7 @@ impl VariableNames {
             uses.push(Use { variable, field, shape: self.shapes[variable.0] });
             uses.len() - 1
         });
-        NamedValue { parameter: at + 1, ty }
+        NamedValue { parameter: at + 1, ty, collation: self.collations[variable.0] }
     }
 }
 
@@ -76,7 +80,7 @@ impl Names for VariableNames {
                     Report::new(SqlState::UNDEFINED_COLUMN, message)
                 };
                 let (at, (_, attribute)) = found.ok_or_else(missing)?;
-                Ok(Some(self.number(variable, Some(at), attribute.ty)))
+                Ok(Some(NamedValue { collation: attribute.collation, ..self.number(variable, Some(at), attribute.ty) }))
             }
             _ => Ok(None),
         }

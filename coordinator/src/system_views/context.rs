@@ -304,11 +304,14 @@ fn may_end(state: &CatalogState, role: Oid, session: &SessionInfo, end: SessionE
 
 impl ObjectNames for SystemContext {
     fn object_by_name(&self, kind: Scalar, name: &str) -> Result<Option<u32>, Report> {
-        let single = || names::split(name).map(|mut parts| if parts.len() == 1 { parts.pop() } else { None });
+        let single = || match <[String; 1]>::try_from(names::split(name)?) {
+            Ok([only]) => Ok(only),
+            Err(_) => Err(Report::new(SqlState::INVALID_NAME, "invalid name syntax")),
+        };
         let found = match kind {
             Scalar::Regclass => self.relation_by_name(name)?,
-            Scalar::Regnamespace => single()?.and_then(|name| objects::schema_oid(&self.catalog, &name)),
-            Scalar::Regrole => single()?.and_then(|name| self.catalog.role_named(&name).map(|role| role.oid)),
+            Scalar::Regnamespace => objects::schema_oid(&self.catalog, &single()?),
+            Scalar::Regrole => self.catalog.role_named(&single()?).map(|role| role.oid),
             Scalar::Regproc => match rows::functions::by_name(name)? {
                 Some(oid) => Some(oid),
                 None => self.routine_by_name(name)?,
@@ -380,10 +383,10 @@ impl CatalogLookup for SystemContext {
         }
     }
 
-    fn run_routine(&self, routine: Oid, types: &[SqlType], result: SqlType, rows: Vec<Vec<Datum>>) -> Result<Vec<Datum>, Report> {
+    fn run_routine(&self, invocation: functions::routines::Invocation, rows: Vec<Vec<Datum>>) -> Result<Vec<Datum>, Report> {
         let caller = self.caller.lock().clone();
         let missing = || Report::unsupported("a call of a function of this kind in this place");
-        caller.ok_or_else(missing)?.call(routine, types, result, rows)
+        caller.ok_or_else(missing)?.call(invocation, rows)
     }
 }
 

@@ -89,7 +89,8 @@ fn result(plan: &Plan, mut rows: Vec<Vec<Datum>>) -> DataFusionResult<ScalarValu
     for row in &rows {
         if plan.distinct {
             let mut key = Vec::new();
-            for (value, ty) in row.iter().zip(&plan.types).take(plan.count) {
+            // Where there are sort keys, each argument has one.
+            for (value, ty) in row.iter().zip(&plan.types).skip(if plan.order.is_empty() { 0 } else { plan.count }) {
                 key.push(u8::from(value.is_null()));
                 write_key(value, *ty, &mut key).map_err(raise)?;
             }

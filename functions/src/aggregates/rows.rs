@@ -288,7 +288,7 @@ impl RowState for Nested {
         let Some(Datum::Array(array)) = args.first() else {
             return fail(SqlState::NULL_VALUE_NOT_ALLOWED, "cannot accumulate null arrays");
         };
-        if array.is_empty() {
+        if array.is_empty() && self.count == 0 {
             return fail(SqlState::ARRAY_SUBSCRIPT_ERROR, "cannot accumulate empty arrays");
         }
         self.take(array.dimensions(), 1, array)

@@ -157,6 +157,7 @@ fn position(args: &Args<'_>) -> Result<Datum, ValueError> {
     let array = flat(args, "searching for elements in multidimensional arrays is not supported")?;
     let start = match args.len() {
         2 => i32::MIN,
+        _ if array.is_empty() || args.is_null(1) && !array.iter().any(Datum::is_null) => return Ok(Datum::Null),
         _ if args.is_null(2) => return fail(SqlState::NULL_VALUE_NOT_ALLOWED, "initial position must not be null"),
         _ => args.int4(2)?,
     };

@@ -141,7 +141,7 @@ fn set_lax(args: &Args<'_>) -> Result<Datum, ValueError> {
         5 => args.text(4)?,
         _ => "use_json_null",
     };
-    if !args.is_null(2) && !treatment.is_empty() {
+    if !args.is_null(2) && (args.len() < 5 || !args.is_null(4)) {
         return set(args, create);
     }
     let target = args.text(0)?;

@@ -157,6 +157,13 @@ fn is_other_temporary_schema(args: &Args<'_>) -> Result<Datum, ValueError> {
     ))
 }
 
+/// Whether a type has neither a name in the grammar nor modifiers of its own.
+fn shows_any_modifier(scalar: Scalar) -> bool {
+    use Scalar as S;
+    !matches!(scalar, S::Bool | S::Int2 | S::Int4 | S::Int8 | S::Float4 | S::Float8 | S::Numeric | S::Bpchar | S::Varchar)
+        && !matches!(scalar, S::Bit | S::Varbit | S::Time | S::Timetz | S::Timestamp | S::Timestamptz | S::Interval)
+}
+
 /// A type with its modifier; NULL for the modifier also means the type as it is declared, not as a value of it is.
 fn format_type(args: &Args<'_>) -> Result<Datum, ValueError> {
     if args.is_null(0) {
@@ -170,6 +177,9 @@ fn format_type(args: &Args<'_>) -> Result<Datum, ValueError> {
     if let Some(ty) = SqlType::from_oid(Oid(oid)) {
         return text(match (ty.scalar, modifier) {
             (Scalar::Bpchar, None) => if ty.is_array { "character[]" } else { "character" }.to_owned(),
+            (scalar, Some(modifier @ 0..)) if shows_any_modifier(scalar) => {
+                format!("{}({modifier}){}", ty.element().display_name(), if ty.is_array { "[]" } else { "" })
+            }
             (_, modifier) => SqlType { typmod: modifier.unwrap_or(-1), ..ty }.display_name(),
         });
     }

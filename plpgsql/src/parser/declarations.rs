@@ -60,8 +60,9 @@ impl Parser<'_> {
         }
         let is_constant = self.accepts("constant");
         let ty = self.declared_type()?;
-        if self.accepts("collate") {
-            self.name()?;
+        let mut collation: Option<Vec<String>> = None;
+        while self.accepts(if collation.is_none() { "collate" } else { "." }) {
+            collation.get_or_insert_default().push(self.name()?);
         }
         let is_not_null = self.accepts("not");
         if is_not_null {
@@ -79,6 +80,7 @@ impl Parser<'_> {
         }
         let id = self.declare(&name, ty);
         let variable = &mut self.variables[id.0];
+        variable.collation = collation;
         (variable.is_constant, variable.is_not_null, variable.default, variable.line) = (is_constant, is_not_null, default, line);
         Ok(Some(id))
     }

@@ -137,6 +137,7 @@ impl Binder<'_> {
         {
             return Ok(field);
         }
+        let args = self.in_domains_of_call(args, |types| resolve::call_signature(&self.cx(), &name, types, variadic))?;
         let value = resolve::call(&self.cx(), &name, args.clone(), variadic)
             .map_err(|error| self.in_way(&name, function, &args).unwrap_or(error.into()))?;
         if name.ends_with("_populate_record") { self.in_domain(value.clone(), &value.ty.into(), false) } else { Ok(value) }
@@ -199,7 +200,7 @@ impl Binder<'_> {
     }
 
     /// 3F000 for a name in a schema that is not there.
-    fn check_schema(&self, name: &[String]) -> Result<()> {
+    pub(super) fn check_schema(&self, name: &[String]) -> Result<()> {
         match name {
             [.., schema, _]
                 if !matches!(schema.as_str(), "pg_catalog" | "information_schema")

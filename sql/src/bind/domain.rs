@@ -28,6 +28,23 @@ impl Binder<'_> {
         }
     }
 
+    /// Arguments of a call, of which those without a type are checked if they take a domain from the others.
+    pub(crate) fn in_domains_of_call(
+        &self,
+        args: Vec<TypedExpr>,
+        signature: impl FnOnce(&[SqlType]) -> Option<resolve::Signature>,
+    ) -> Result<Vec<TypedExpr>> {
+        if !args.iter().any(TypedExpr::is_unknown) || args.iter().all(|arg| arg.ty.alias.is_none()) {
+            return Ok(args);
+        }
+        let Some(signature) = signature(&args.iter().map(|arg| arg.ty).collect::<Vec<_>>()) else { return Ok(args) };
+        let checked = |(arg, ty): (TypedExpr, Option<SqlType>)| {
+            let domain = ty.filter(|ty| arg.is_unknown() && !ty.is_domain_over_arrays()).and_then(|ty| ty.alias_oid());
+            self.as_domain(arg, domain)
+        };
+        args.into_iter().zip(signature.args).map(checked).collect()
+    }
+
     /// The value, if it fulfils the conditions of the type's domain and of those in the type. What a constant has in it is looked at when it is read.
     pub(crate) fn in_domain(&self, value: TypedExpr, named: &NamedType, is_constant: bool) -> Result<TypedExpr> {
         let Some(conditions) = domain_conditions(named.ty, named.domain_oid(), &self.settings)? else { return Ok(value) };

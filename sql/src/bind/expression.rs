@@ -57,8 +57,8 @@ impl Binder<'_> {
             Tree::Nested(inner) => self.expression(inner, env),
             Tree::Function(function) => self.function(function, env),
             Tree::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr, data_type, format: None } => {
-                let named =
-                    super::type_name::named_type(data_type, &self.settings).map_err(|error| self.at_cast(expr, data_type, error))?;
+                let named = super::type_name::named_type(data_type, &self.settings)
+                    .map_err(|error| self.at_cast(expr, data_type, self.missing_type(data_type, error)))?;
                 let value = match expr.as_ref() {
                     Tree::Array(array) if array.named && named.ty.is_array => {
                         let array = self.array_as(array, named.ty.without_alias(), env)?;
@@ -229,22 +229,21 @@ impl Binder<'_> {
             return Err(sets_not_allowed("CASE"));
         }
         // PostgreSQL looks at ELSE first when it chooses the type.
-        let mut candidates = results.clone();
         let mut trees: Vec<&Tree> = conditions.iter().map(|when| &when.result).chain(otherwise).collect();
         let what = if otherwise.is_some() { resolve::CASE_WITH_ELSE } else { "CASE" };
         if otherwise.is_some() {
-            candidates.rotate_right(1);
+            results.rotate_right(1);
             trees.rotate_right(1);
         }
-        let ty = self.common_type(&trees, &candidates, what)?;
+        let ty = self.common_type(&trees, &results, what)?;
         // The NULL that stands for ELSE is of no domain.
         let ty = if otherwise.is_none() && (!ty.is_array || ty.is_domain_over_arrays()) { ty.without_alias() } else { ty };
         let mut cast = Vec::with_capacity(results.len());
         for result in results {
             cast.push(resolve::cast(&cx, result, ty, CastContext::Implicit)?);
         }
-        let collation = common_collation(&cast)?;
-        let otherwise = if otherwise.is_some() { cast.pop() } else { None };
+        let otherwise = otherwise.map(|_| cast.remove(0));
+        let collation = common_collation(cast.iter().chain(&otherwise))?;
         // What answers something else each time is computed once, and looked up among the values.
         let mut once = functions::effects::case_operand(&whens);
         if operand.is_some_and(|value| value.expr.is_volatile()) {

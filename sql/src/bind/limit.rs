@@ -47,8 +47,8 @@ impl Binder<'_> {
         if limit.is_none() && offset.is_none() {
             return Ok(relation);
         }
-        let fetch = limit.map(|tree| self.row_count(tree, env, "LIMIT")).transpose()?;
         let skip = offset.map(|tree| self.row_count(tree, env, "OFFSET")).transpose()?;
+        let fetch = limit.map(|tree| self.row_count(tree, env, "LIMIT")).transpose()?;
         let is_computed = |count: &Option<Expr>| count.as_ref().is_some_and(|e| super::needs_plan(e) || e.contains_outer());
         if with_ties || is_computed(&fetch) || is_computed(&skip) {
             return self.limit_by_number(relation, fetch, skip, with_ties);

@@ -23,7 +23,7 @@ impl Binder<'_> {
     }
 
     /// An operator with its one or two operands.
-    pub(crate) fn named_operator(&self, name: &OperatorName, mut operands: Vec<TypedExpr>) -> Result<TypedExpr> {
+    pub(crate) fn named_operator(&self, name: &OperatorName, operands: Vec<TypedExpr>) -> Result<TypedExpr> {
         let schema = name.schema.as_deref().map(|schema| self.settings.schema_meant(schema));
         let with_own = schema.is_none_or(|schema| schema == "pg_catalog");
         let symbol = if name.symbol == "!=" { "<>" } else { &name.symbol };
@@ -43,6 +43,7 @@ impl Binder<'_> {
                 _ => FunctionError::UndefinedOperator(shown(name, &types)).into(),
             });
         }
+        let mut operands = self.in_domains_of_call(operands, |types| resolve::operator_signature(&self.cx(), symbol, types))?;
         let last = operands.pop().ok_or_else(|| Report::internal("an operator without operands"))?;
         Ok(match operands.pop() {
             Some(left) => resolve::binary_operator(&self.cx(), &name.symbol, left, last)?,

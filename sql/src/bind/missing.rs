@@ -3,7 +3,7 @@
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use sqlparser::ast::{Ident, ObjectName, TableFactor, TableWithJoins};
+use sqlparser::ast::{DataType, Ident, ObjectName, TableFactor, TableWithJoins};
 
 use super::Binder;
 use super::environment::Environment;
@@ -70,6 +70,12 @@ impl Binder<'_> {
             }
             _ => report.into(),
         }
+    }
+
+    /// The error of a type's name, or 3F000 when its schema is not there either.
+    pub(crate) fn missing_type(&self, ty: &DataType, error: BindError) -> BindError {
+        let DataType::Custom(name, _) = ty else { return error };
+        super::from_clause::name_parts(name).and_then(|parts| self.check_schema(&parts)).err().unwrap_or(error)
     }
 
     /// 42P01 for a table that no FROM item is called by; one that has another name here is told.

@@ -234,7 +234,7 @@ impl Binder<'_> {
     }
 
     /// The value as one of a domain, if there is one.
-    fn as_domain(&self, value: TypedExpr, domain: Option<Oid>) -> Result<TypedExpr> {
+    pub(super) fn as_domain(&self, value: TypedExpr, domain: Option<Oid>) -> Result<TypedExpr> {
         let Some((domain, of_elements)) = domain.and_then(|oid| self.settings.types.by_either_oid(oid)) else { return Ok(value) };
         let ty = if of_elements { SqlType::array_of(domain.value_type()) } else { domain.value_type() };
         let value = resolve::cast(&self.cx(), value, ty, CastContext::Assignment)?;

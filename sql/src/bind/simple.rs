@@ -9,6 +9,7 @@ use sqlparser::ast::{Assignment, Distinct, Expr as Tree, GroupByExpr, LimitClaus
 use super::Binder;
 use super::environment::Environment;
 use super::query::{direction, order_expressions};
+use super::relation::Output;
 use super::scope::{Scope, ScopeTable};
 use crate::bound::{SimpleChange, SimpleSelect};
 use crate::error::Result;
@@ -36,17 +37,15 @@ impl Binder<'_> {
         let env = Environment::new(&source.scope, None, None, "SELECT");
         let Ok(outputs) = self.select_list(&select.projection, &env) else { return Ok(None) };
         let mut values = Vec::with_capacity(outputs.len());
-        for output in outputs {
-            let Some(value) = simple(resolve::settle_unknown(&self.cx(), output.value)?.expr, table)? else { return Ok(None) };
+        for output in &outputs {
+            let Some(value) = simple(resolve::settle_unknown(&self.cx(), output.value.clone())?.expr, table)? else { return Ok(None) };
             values.push(value);
         }
         let Some(filter) = self.simple_condition(select.selection.as_ref(), &source.scope)? else { return Ok(None) };
         let mut order_by = Vec::new();
         if let Some(order) = &query.order_by {
             for item in order_expressions(order)? {
-                let Tree::Identifier(_) = &item.expr else { return Ok(None) };
-                let Ok(bound) = self.expression(&item.expr, &env) else { return Ok(None) };
-                let Some(at) = table.columns.iter().position(|c| c.value.expr == bound.expr) else { return Ok(None) };
+                let Some(at) = self.sorted_column(&item.expr, &outputs, &env) else { return Ok(None) };
                 let (descending, nulls_first) = direction(item)?;
                 order_by.push((at, descending, nulls_first));
             }
@@ -60,6 +59,17 @@ impl Binder<'_> {
         let (Ok(limit), Ok(offset)) = (count(limit, "LIMIT"), count(offset, "OFFSET")) else { return Ok(None) };
         let in_partitions = info.tree.is_some();
         Ok(Some(SimpleSelect { relation: info.oid, in_partitions, filter, outputs: values, order_by, limit, offset }))
+    }
+
+    /// The place of the table's column that a name in ORDER BY means, if that sorts as its bytes in a key do: no locale has a say in it or in its fields.
+    fn sorted_column(&self, tree: &Tree, outputs: &[Output], env: &Environment<'_>) -> Option<usize> {
+        let Tree::Identifier(_) = tree else { return None };
+        let value = match self.output_meant(tree, "ORDER BY", outputs).ok()? {
+            Some(at) => outputs[at].value.clone(),
+            None => self.expression(tree, env).ok()?,
+        };
+        let is_bytewise = value.collation.rules().is_none() && !value.ty.scalar.is_row();
+        env.scope.tables[0].columns.iter().position(|column| is_bytewise && column.value == value)
     }
 
     /// `None`: not simple. `Some(None)`: no condition.

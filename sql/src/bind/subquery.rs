@@ -47,7 +47,9 @@ impl Binder<'_> {
     pub(crate) fn scalar_subquery(&self, query: &Query, env: &Environment<'_>) -> Result<TypedExpr> {
         let relation = self.subquery(query, env)?;
         let value = Self::one_column(&relation)?;
-        Ok(TypedExpr { expr: scalar(relation.plan), ..value })
+        let hides_null = functions::effects::hides_null(&relation.plan);
+        let value = TypedExpr { expr: scalar(relation.plan), ..value };
+        Ok(if hides_null { resolve::possibly_null(value) } else { value })
     }
 
     /// `(SELECT …)` as a row of so many values.
@@ -83,7 +85,11 @@ impl Binder<'_> {
 
     /// `EXISTS (SELECT …)`.
     pub(crate) fn exists(&self, query: &Query, negated: bool, env: &Environment<'_>) -> Result<TypedExpr> {
-        let relation = self.subquery(query, env)?;
+        let mut relation = self.subquery(query, env)?;
+        // A join that marks rows names its mark after a column.
+        if relation.columns.is_empty() {
+            relation = self.only_column(relation.plan, TypedExpr::new(lit(true), Scalar::Bool))?;
+        }
         if env.truth.get() != Truth::Value {
             return Ok(exists(relation.plan, negated));
         }
@@ -211,7 +217,9 @@ impl Binder<'_> {
             _ => return Ok(None),
         };
         let ([value], [column], true) = (left, relation.columns.as_slice(), !is_correlated(&relation.plan)) else { return Ok(None) };
-        if value.collation != column.value.collation {
+        // The column's own order must be the comparison's.
+        let has_own_order = |side: &TypedExpr| matches!(side.ty.scalar, Scalar::Bpchar | Scalar::Oid);
+        if value.collation != column.value.collation || has_own_order(value) != has_own_order(&column.value) {
             return Ok(None);
         }
         let Ok(bound) = resolve::aggregate(&self.cx(), AggregateCall::plain(bound, vec![column.value.clone()])) else { return Ok(None) };

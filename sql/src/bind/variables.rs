@@ -2,6 +2,7 @@
 
 use common::error::Report;
 use common::sqlstate::SqlState;
+use functions::collation::Derivation;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 
@@ -29,6 +30,7 @@ impl Binder<'_> {
                 .into());
         }
         self.parameters.note(variable.parameter, Some(variable.ty));
-        Ok(Some(resolve::parameter(&self.cx(), variable.parameter)))
+        let collation = variable.collation.map_or(Derivation::Default, Derivation::Implicit);
+        Ok(Some(resolve::parameter(&self.cx(), variable.parameter).collated(collation)))
     }
 }

@@ -64,7 +64,7 @@ impl Report {
         let code = |outcome: &Outcome| outcome.error.as_ref().map(|error| error.code.clone());
         let refused = code(partita).as_deref() == Some(NOT_SUPPORTED) && code(postgresql).as_deref() != Some(NOT_SUPPORTED);
         *(if refused { &mut count.refused } else { &mut count.different }) += 1;
-        let (feature, statement_shown) = (statement.feature.clone(), statement.shown());
+        let (feature, statement_shown) = (statement.feature.clone(), statement.shown() + extent(&expected, &found));
         let (postgresql, partita) = (shown(&expected), shown(&found));
         self.differences.push(Difference { feature, statement: statement_shown, postgresql, partita, refused });
     }
@@ -210,5 +210,25 @@ fn cell_shown(cell: &[u8]) -> String {
     match std::str::from_utf8(cell) {
         Ok(text) if !text.contains(|c: char| c.is_control()) => text.to_owned(),
         _ => cell.escape_ascii().to_string(),
+    }
+}
+
+/// A remark on answers that differ in one small way alone, so that a cause can name just these.
+fn extent(expected: &Outcome, found: &Outcome) -> &'static str {
+    let are_equal_after = |change: fn(&mut Outcome)| {
+        let mut both = [expected.clone(), found.clone()];
+        both.iter_mut().for_each(change);
+        both[0] == both[1]
+    };
+    let unsigned_nans = |outcome: &mut Outcome| {
+        let values = outcome.rows.iter_mut().flatten().flatten();
+        values.filter(|value| matches!(value[..], [0xff, 0xf8, 0, 0, 0, 0, 0, 0] | [0xff, 0xc0, 0, 0])).for_each(|nan| nan[0] = 0x7f);
+    };
+    if are_equal_after(|outcome| outcome.columns.iter_mut().flatten().for_each(|column| column.typmod = -1)) {
+        ", in modifiers alone"
+    } else if are_equal_after(unsigned_nans) {
+        ", in the sign of NaN alone"
+    } else {
+        ""
     }
 }

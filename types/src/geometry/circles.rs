@@ -21,7 +21,7 @@ impl Circle {
     }
 
     pub fn is_same(self, other: Self) -> bool {
-        (self.radius.0.is_nan() || self.radius.is_near(other.radius)) && self.center.is_at(other.center)
+        (self.radius.0.is_nan() && other.radius.0.is_nan() || self.radius.is_near(other.radius)) && self.center.is_at(other.center)
     }
 
     pub fn overlaps(self, other: Self) -> bool {

@@ -12,7 +12,16 @@ const STATEMENTS: usize = 6_000;
 /// How many subqueries, joins and the like one statement has at most.
 const PARTS_MAX: usize = 6;
 /// Of `tables.sql`.
-const TABLES: [&str; 6] = ["hashed", "hashed", "ranged", "ranged", "heap", "vacant"];
+const TABLES: [&str; 8] = ["hashed", "hashed", "ranged", "ranged", "heap", "heap", "mixed", "vacant"];
+/// Frames that take equal rows alike.
+const FRAMES: [&str; 6] = [
+    "",
+    "",
+    " DESC",
+    " RANGE BETWEEN 1 PRECEDING AND 1 FOLLOWING",
+    " GROUPS 1 PRECEDING EXCLUDE GROUP",
+    " NULLS FIRST RANGE BETWEEN CURRENT ROW AND UNBOUNDED FOLLOWING",
+];
 const COMPARISONS: [&str; 7] = ["=", "=", "=", "<>", "<", ">=", ">"];
 
 /// The queries.
@@ -27,6 +36,10 @@ pub fn statements(source: &Source<'_>) -> Vec<Statement> {
         }
     };
     (0..STATEMENTS).map(statement).collect()
+}
+
+fn columns_of(item: &str) -> Vec<String> {
+    ["x", "y", "z"].iter().map(|column| format!("{item}.{column}")).collect()
 }
 
 /// Writes one query after the other. `seen` are the values that a place may name, the nearest last.
@@ -56,7 +69,8 @@ impl Writer {
             query = format!("({query}) {operator} ({})", self.query(width, seen));
         }
         if self.random.percent(15) {
-            let order = ["1 DESC", "2", "3 NULLS FIRST"][..width].join(", ");
+            let key = |at| format!("{at}{}", self.random.word(&["", "", " DESC", " NULLS FIRST", " DESC NULLS LAST"]));
+            let order = (1..=width).map(key).collect::<Vec<_>>().join(", ");
             query = format!("{query} ORDER BY {order} {}", self.random.word(&["LIMIT 1", "LIMIT 3", "OFFSET 2", "LIMIT 2 OFFSET 1"]));
         }
         query
@@ -66,35 +80,59 @@ impl Writer {
         if !outer.is_empty() && self.random.percent(8) {
             return format!("SELECT {}", self.outputs(width, outer));
         }
-        let (mut rest, own) = self.joined(outer);
+        let (mut rest, mut own) = self.joined(outer);
         let mut seen = [outer, &own].concat();
         if self.random.percent(60) {
             rest = format!("{rest} WHERE {}", self.condition(&seen));
         }
+        let has_sets = self.random.percent(7);
+        if has_sets {
+            // Without a fence, PostgreSQL 15 takes columns that are equal or constant before grouping sets to be so behind them.
+            let name = self.name();
+            rest = format!("(SELECT {} FROM {rest} OFFSET 0) {name}", self.outputs(3, &seen));
+            own = columns_of(&name);
+            seen = [outer, &own].concat();
+        }
         let (first, second) = (self.random.pick(&own).clone(), self.random.pick(&own).clone());
         let aggregate = self.aggregate(&own, &seen);
-        if self.random.percent(25) {
-            let keys = [format!("{first}, {second}"), format!("ROLLUP ({first}, {second})"), format!("GROUPING SETS ({first}, {second})")];
+        if has_sets || self.random.percent(22) {
             seen = outer.to_vec();
-            if self.random.percent(70) {
-                rest = format!("{rest} GROUP BY {}", keys[self.random.below(5).saturating_sub(2)]);
+            if has_sets || self.random.percent(65) {
+                let kind = if has_sets { self.random.word(&["ROLLUP", "CUBE", "GROUPING SETS"]) } else { "" };
+                rest = format!("{rest} GROUP BY {kind} ({first}, {second})");
                 seen.extend([first, second]);
             }
             seen.push(aggregate);
+            if self.random.percent(40) {
+                seen.push(self.aggregate(&own, &own));
+            }
             if self.random.percent(30) {
                 rest = format!("{rest} HAVING {}", self.condition(&seen));
             }
         } else if self.random.percent(10) {
-            let function = self.random.pick(&["rank()".to_owned(), "count(*)".to_owned(), format!("sum({first})")]).clone();
-            let window = format!("{function} OVER (PARTITION BY {second} ORDER BY {})", self.random.pick(&own));
-            let outputs = [format!("{window} AS x"), format!("{first} AS y"), format!("{second} AS z")];
+            let last = if self.random.percent(30) { self.window(&own) } else { second };
+            let outputs = [format!("{} AS x", self.window(&own)), format!("{first} AS y"), format!("{last} AS z")];
             return format!("SELECT {} FROM {rest}", outputs[..width].join(", "));
         }
         format!("SELECT {}{} FROM {rest}", if self.random.percent(10) { "DISTINCT " } else { "" }, self.outputs(width, &seen))
     }
 
+    fn window(&mut self, own: &[String]) -> String {
+        let call = self
+            .random
+            .word(&["rank()", "dense_rank()", "count(*)", "sum(_)", "min(_)", "max(_)"])
+            .replace('_', self.random.pick(own).as_str());
+        let parts = if self.random.percent(70) { format!("PARTITION BY {} ", self.random.pick(own)) } else { String::new() };
+        format!("{call} OVER ({parts}ORDER BY {}{})", self.random.pick(own), self.random.word(&FRAMES))
+    }
+
     fn outputs(&mut self, width: usize, seen: &[String]) -> String {
-        ["x", "y", "z"][..width].iter().map(|name| format!("{} AS {name}", self.value(seen))).collect::<Vec<_>>().join(", ")
+        let output = |name: &&str| match self.random.below(50) {
+            0 => format!("unnest(ARRAY[{}, {}]) AS {name}", self.leaf(seen), self.leaf(seen)),
+            1 => format!("generate_series(1, {}::int % 3) AS {name}", self.leaf(seen)),
+            _ => format!("{} AS {name}", self.value(seen)),
+        };
+        ["x", "y", "z"][..width].iter().map(output).collect::<Vec<_>>().join(", ")
     }
 
     /// An aggregate of the query whose columns are `own`.
@@ -116,6 +154,7 @@ impl Writer {
             let on = match self.random.below(6) {
                 0 => "true".to_owned(),
                 1 if kind != "FULL JOIN" => self.condition(&seen),
+                3 if kind != "FULL JOIN" => equal.replace('=', "IS NOT DISTINCT FROM"),
                 2 => format!("{equal} AND {}", self.condition(&seen)),
                 _ => equal,
             };
@@ -144,13 +183,13 @@ impl Writer {
                 }
                 4 => format!("{lateral}(SELECT DISTINCT ON (y) * FROM ({}) s ORDER BY y, x DESC, z) {name}", self.query(3, seen)),
                 5 => {
-                    let step = format!("SELECT s.x, r.x::int, s.y FROM r JOIN {} s ON r.y = s.z", self.random.word(&TABLES));
+                    let step = format!("SELECT s.x::int, r.x::int, s.y::int FROM r JOIN {} s ON r.y = s.z", self.random.word(&TABLES));
                     format!("{lateral}(WITH RECURSIVE r AS (({}) UNION {step}) TABLE r) {name}", self.query(3, seen))
                 }
                 _ => format!("{lateral}({}) {name}", self.query(3, seen)),
             }
         };
-        (text, ["x", "y", "z"].iter().map(|column| format!("{name}.{column}")).collect())
+        (text, columns_of(&name))
     }
 
     fn leaf(&mut self, seen: &[String]) -> String {
@@ -163,7 +202,7 @@ impl Writer {
     fn value(&mut self, seen: &[String]) -> String {
         if self.grows(12) {
             let name = self.name();
-            let own = ["x", "y", "z"].map(|column| format!("{name}.{column}"));
+            let own = columns_of(&name);
             let (inside, table) = ([seen, &own].concat(), self.random.word(&TABLES));
             let from = format!("FROM {table} {name} WHERE {} = {}", self.random.pick(&own), self.leaf(seen));
             return match self.random.below(5) {
