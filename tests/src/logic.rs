@@ -23,7 +23,7 @@ use sqllogictest::{DB, DBOutput, Record, Runner};
 pub use self::column_kind::ColumnKind;
 pub use self::update::update_file;
 use crate::client::{Address, Answer, Client, ClientError};
-use crate::partita_clauses::without_partita_clauses;
+use crate::partita_clauses::{with_many_partitions, without_partita_clauses};
 
 /// In place of a statement: the notices so far.
 const NOTICES: &str = "\\notices";
@@ -40,14 +40,25 @@ const OPEN_END: &str = "…";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Engine {
     Partita,
+    /// Partita, where tables that say nothing of their partitions have 16 and not one.
+    SpreadPartita,
     /// Gets the statements without Partita's clauses.
     Postgresql,
 }
 
 impl Engine {
+    /// A statement as it is sent.
+    pub(crate) fn text(self, sql: &str) -> String {
+        match self {
+            Self::Partita => sql.to_owned(),
+            Self::SpreadPartita => with_many_partitions(sql),
+            Self::Postgresql => without_partita_clauses(sql),
+        }
+    }
+
     fn label(self) -> &'static str {
         match self {
-            Self::Partita => "partita",
+            Self::Partita | Self::SpreadPartita => "partita",
             Self::Postgresql => "postgresql",
         }
     }
@@ -125,10 +136,8 @@ impl Session {
     }
 
     fn execute(&mut self, sql: &str) -> Result<Answer, ClientError> {
-        let outcome = match self.engine {
-            Engine::Partita => self.client()?.execute(sql),
-            Engine::Postgresql => self.client()?.execute(&without_partita_clauses(sql)),
-        };
+        let sql = self.engine.text(sql);
+        let outcome = self.client()?.execute(&sql);
         match &outcome {
             Err(ClientError::Connection(_)) => self.client = None,
             Err(ClientError::Server(report)) => self.position = report.position,

@@ -39,6 +39,20 @@ pub fn without_partita_clauses(sql: &str) -> String {
     kept
 }
 
+/// The text in which each `CREATE TABLE name (…)` without a further clause asks for 16 partitions.
+pub fn with_many_partitions(sql: &str) -> String {
+    let mut spread = sql.to_owned();
+    for statement in tokens(sql).rsplit(|token| token.text(sql) == ";") {
+        let [create, table, .., last] = statement else { continue };
+        let has_clause = statement.iter().any(|token| token.depth == 0 && ["AS", "OF"].iter().any(|word| token.is(sql, word)));
+        let ends_with_columns = last.text(sql) == ")" && after_parentheses(sql, statement, 0) == statement.len();
+        if create.is(sql, "CREATE") && table.is(sql, "TABLE") && ends_with_columns && !has_clause {
+            spread.insert_str(last.range.end, " WITH (partitions = 16)");
+        }
+    }
+    spread
+}
+
 #[derive(Clone, Debug)]
 struct Token {
     range: Range<usize>,
@@ -155,6 +169,15 @@ fn token_length(rest: &str, first: char) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn plain_tables_get_many_partitions() {
+        let others = "create table u as select (1); create table v (a int) partition by hash (a)";
+        assert_eq!(
+            with_many_partitions(&format!("create table t (a char(1)); {others}")),
+            format!("create table t (a char(1)) WITH (partitions = 16); {others}")
+        );
+    }
 
     #[track_caller]
     fn check(sql: &str, kept: &str) {

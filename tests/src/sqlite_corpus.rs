@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use md5::{Digest, Md5};
 
 use crate::client::{Address, Client};
+use crate::logic::Engine;
 
 /// Names the directory, where it is another one.
 const DIRECTORY_VARIABLE: &str = "PARTITA_SQLLOGICTEST";
@@ -23,7 +24,7 @@ pub fn directory() -> Option<PathBuf> {
 }
 
 /// Runs a file against an empty database. Gives the differences.
-pub fn run_file(path: &Path, address: &Address) -> Result<Vec<String>, String> {
+pub fn run_file(path: &Path, address: &Address, engine: Engine) -> Result<Vec<String>, String> {
     let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
     let mut client = Client::connect(address).map_err(|error| error.to_string())?;
     let mut differences = Vec::new();
@@ -31,7 +32,7 @@ pub fn run_file(path: &Path, address: &Address) -> Result<Vec<String>, String> {
     for block in text.split("\n\n") {
         let start = offset + block.len() - block.trim_start().len();
         offset += block.len() + 2;
-        let Some(difference) = Record::read(block).and_then(|record| record.run(&mut client)) else { continue };
+        let Some(difference) = Record::read(block).and_then(|record| record.run(&mut client, engine)) else { continue };
         let at = text[..start].matches('\n').count() + 1;
         differences.push(format!("{}:{at}: {difference}", path.display()));
         if Client::connect(address).is_err() {
@@ -80,8 +81,8 @@ impl<'t> Record<'t> {
     }
 
     /// Gives what is different.
-    fn run(&self, client: &mut Client) -> Option<String> {
-        let outcome = client.execute(&self.sql);
+    fn run(&self, client: &mut Client, engine: Engine) -> Option<String> {
+        let outcome = client.execute(&engine.text(&self.sql));
         let told = |what: String| Some(format!("{what}\n{}", self.sql));
         match (&self.expected, outcome) {
             (Expected::Success, Ok(_)) | (Expected::Failure, Err(_)) => None,

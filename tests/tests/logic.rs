@@ -1,7 +1,7 @@
 //! The logic tests: each `slt/**.slt` is one test for each of its targets.
 //!
 //! `postgresql::FILE`, `workers_1::FILE`, `workers_3::FILE`; files under `slt/partita` have no PostgreSQL. Each run gets an empty database: a new one
-//! in a shared PostgreSQL, a new process of Partita.
+//! in a shared PostgreSQL, a new process of Partita. A table without a clause has one partition on one worker, and 16 on three (but see [`NOT_SPREAD`]).
 //!
 //! The files of SQLite's corpus ([`tests::sqlite_corpus`]), where they are there, are `workers_1::sqlite/FILE` and `workers_3::sqlite/FILE`.
 //!
@@ -26,6 +26,9 @@ use tests::sqlite_corpus;
 const WORKERS: [u32; 2] = [1, 3];
 /// The directory of what PostgreSQL does not have.
 const PARTITA_ONLY: &str = "partita/";
+
+/// Directories whose files place their rows themselves, or show the order in which triggers, policies and cursors meet them.
+const NOT_SPREAD: [&str; 5] = [PARTITA_ONLY, "ddl", "roles", "routines", "transactions"];
 
 fn main() -> ExitCode {
     let mut arguments = Arguments::from_args();
@@ -89,7 +92,7 @@ fn sqlite_trials() -> Vec<Trial> {
         for workers in WORKERS {
             let path = path.clone();
             trials.push(Trial::test(format!("workers_{workers}::sqlite/{name}"), move || {
-                passed(&on_partita(workers, |address| sqlite_corpus::run_file(&path, address))?)
+                passed(&on_partita(workers, |address| sqlite_corpus::run_file(&path, address, engine(&path, workers)))?)
             }));
         }
     }
@@ -116,7 +119,13 @@ fn passed(differences: &[String]) -> Result<(), Failed> {
 }
 
 fn run_on_partita(path: &Path, workers: u32) -> Result<Vec<String>, String> {
-    on_partita(workers, |address| Ok(run_file(path, address, Engine::Partita)))
+    on_partita(workers, |address| Ok(run_file(path, address, engine(path, workers))))
+}
+
+/// Several workers share each table.
+fn engine(path: &Path, workers: u32) -> Engine {
+    let stays = path.parent().is_some_and(|directory| NOT_SPREAD.iter().any(|name| directory.ends_with(name)));
+    if workers == 1 || stays { Engine::Partita } else { Engine::SpreadPartita }
 }
 
 /// Runs something on a new Partita. Gives the differences. `Err`: the server has crashed or panicked.
