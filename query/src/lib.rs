@@ -6,7 +6,8 @@
 //! - [`scan`]: [`scan::ScanSpec`], what a scan reads, as plain data, and [`scan::ScanSource`], who reads it on a worker.
 //! - [`scan_exec`], [`scatter_exec`]: the leaf beside the data, and the operator that sends a fragment to each owner and gathers.
 //! - [`scatter_rule`]: pushes operators from above a scatter into its fragment; [`layout`]: how a scatter's streams follow partitions.
-//! - `equivalences`, `lost_order`: what DataFusion knows of orders behind joins, put right.
+//! - `dependencies`, `equivalences`, `lost_order`: what DataFusion believes of columns and orders, put right.
+//! - `join_keys`, `projection_placement`: its rules for these, where they keep the meaning.
 //! - `simplify`: constants, and the forms of conditions. `recursion`: WITH RECURSIVE.
 //! - `filter_placement`, `short_circuit`, `call_order`: for which rows, and in which order, expressions are computed.
 //! - [`index_lookup`]: from entries of a global index to the rows.

@@ -90,11 +90,11 @@ impl Report {
         for cause in self.differences.iter().filter_map(|difference| known.cause_of(difference)) {
             by_cause[cause] += 1;
         }
-        out.push_str("\nThe differences by cause, with how many statements show each:\n\n");
+        out.push_str("\nThe differences by cause, with how many statements show each (0: only those of other seeds):\n\n");
         let mut causes: Vec<(usize, &str)> =
             by_cause.into_iter().zip(&known.0).map(|(count, cause)| (count, cause.title.as_str())).collect();
         causes.sort_by(|a, b| b.0.cmp(&a.0).then(a.1.cmp(b.1)));
-        for (count, title) in causes.into_iter().filter(|(count, _)| *count > 0) {
+        for (count, title) in causes {
             _ = writeln!(out, "- {title} ({count})");
         }
         out.push_str("\nFunctions of the manual's chapter 9 that the statements do not call:\n\n");
