@@ -14,7 +14,7 @@ use std::time::Duration;
 use ::catalog::client::CatalogCache;
 use common::clock::{Clock, SystemClock};
 use rpc::directory::DynamicDirectory;
-use tokio::task::JoinHandle;
+use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::ServerError;
@@ -44,11 +44,17 @@ fn follow_workers(cache: &Arc<CatalogCache>, directory: &Arc<DynamicDirectory>, 
 
 /// Waits for the end of a task that serves clients: it comes when the process is told to stop, and within a limit then. An end before that
 /// is an error, and stops the rest.
-async fn served<T>(stop: &CancellationToken, what: &'static str, mut serving: JoinHandle<T>) -> Result<(), ServerError> {
-    let ended = tokio::select! {
-        biased;
-        () = stop.cancelled() => tokio::time::timeout(CLIENTS_GRACE, serving).await.ok(),
-        ended = &mut serving => {
+async fn served<T>(
+    stop: &CancellationToken,
+    what: &'static str,
+    serving: impl Future<Output = Result<T, JoinError>>,
+) -> Result<(), ServerError> {
+    let mut serving = std::pin::pin!(serving);
+    let ended = match stop.run_until_cancelled(&mut serving).await {
+        None => tokio::time::timeout(CLIENTS_GRACE, serving).await.ok(),
+        // The task watches `stop` too, and may have ended by it before this one has seen it.
+        Some(ended) if stop.is_cancelled() => Some(ended),
+        Some(ended) => {
             stop.cancel();
             tracing::error!(failure = ended.err().map(tracing::field::display), "{what} ended before it was told to");
             return Err(ServerError::EndedEarly(what));
@@ -60,4 +66,26 @@ async fn served<T>(stop: &CancellationToken, what: &'static str, mut serving: Jo
         Some(Ok(_)) => {}
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_task_that_sees_the_signal_first_has_not_ended_early() {
+        let stop = CancellationToken::new();
+        let serving = async {
+            stop.cancel();
+            Ok(())
+        };
+        served(&stop, "it", serving).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_task_that_ends_by_itself_stops_the_rest() {
+        let stop = CancellationToken::new();
+        assert!(matches!(served(&stop, "it", async { Ok(()) }).await, Err(ServerError::EndedEarly("it"))));
+        assert!(stop.is_cancelled());
+    }
 }
