@@ -121,6 +121,7 @@ pub fn subscript(cx: &ExprContext<'_>, value: TypedExpr, subscripts: Vec<Subscri
     }
     let (open, bounds) = bounds(subscripts);
     let (types, args) = with_numbers(cx, vec![array, open], bounds)?;
+    let ty = if ty.is_vector() { SqlType::array_of(ty.element()) } else { ty };
     Ok(TypedExpr::new(call_hidden(SLICE, types, ty, args), ty).collated(collation))
 }
 

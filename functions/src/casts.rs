@@ -161,7 +161,7 @@ fn decide(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastConte
     match constant(&expr.expr, expr.ty) {
         Some(Datum::Null) => Ok(null(to)),
         Some(Datum::Text(text)) => {
-            let bare = if to.scalar == Scalar::Interval { to } else { to.without_typmod() };
+            let bare = if to.scalar == Scalar::Interval && !to.is_array { to } else { to.without_typmod() };
             let value = match text_input::parse(&text, bare, &cx.settings.format) {
                 Err(_) if object_names::are_in(to) && to.scalar != Scalar::Record => {
                     return Ok(by_function(expr.expr, Scalar::Text.into(), to, Path::Catalog, context));
@@ -169,7 +169,9 @@ fn decide(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastConte
                 read => read?,
             };
             refuse_new_label(cx, &text, to)?;
-            let explicit = context == CastContext::Explicit;
+            // Elements of a domain are read as it reads them, which cuts nothing off.
+            let is_of_domains = to.is_array && to.alias.is_some() && !to.is_domain_over_arrays();
+            let explicit = context == CastContext::Explicit && !is_of_domains;
             Ok(constant_of(&typmod::apply_typmod(value, to, explicit).map_err(FunctionError::Computed)?, to))
         }
         _ => coerce(cx, TypedExpr::new(expr.expr, Scalar::Text), to, context.max(CastContext::Explicit)),

@@ -135,7 +135,9 @@ pub(crate) fn of_call(name: &str, args: &[TypedExpr]) -> Result<Derivation> {
         "lower" => ("lower() function", None),
         "upper" => ("upper() function", None),
         "initcap" => ("initcap() function", None),
-        "position" | "strpos" | "replace" | "split_part" => ("string comparison", Some("substring searches")),
+        "position" | "strpos" | "replace" | "split_part" | "starts_with" | "^@" | "string_to_array" | "set_of_string_to_table" => {
+            ("string comparison", Some("substring searches"))
+        }
         _ if name.starts_with("regexp_") => ("regular expression", Some("regular expressions")),
         _ => return Ok(derivation),
     };

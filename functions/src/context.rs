@@ -304,9 +304,10 @@ pub struct ParameterTypes {
 }
 
 impl ParameterTypes {
-    /// Starts with what the client declared; `None` leaves it to the context.
+    /// Starts with what the client declared; `None` and `unknown` leave it to the context.
     pub fn new(declared: Vec<Option<SqlType>>) -> Self {
-        Self { types: RefCell::new(declared), left_open: RefCell::default() }
+        let decided = declared.into_iter().map(|ty| ty.filter(|ty| ty.scalar != Scalar::Unknown));
+        Self { types: RefCell::new(decided.collect()), left_open: RefCell::default() }
     }
 
     /// The type of `$index` (from 1), if it is decided.

@@ -26,10 +26,11 @@ pub fn fails_readily(part: &Expr) -> bool {
     let Expr::ScalarFunction(call) = part else { return false };
     let Some(function) = call.func.inner().downcast_ref::<LiftedFunction>() else { return false };
     let is_one_of = |names: &[&str]| names.iter().any(|name| function.is(name));
-    is_one_of(&["/", "%", "decimal_remainder"]) && call.args.last().is_some_and(Expr::any_column_refs)
+    let varies = |expr: &Expr| expr.any_column_refs() || expr.contains_outer();
+    is_one_of(&["/", "%", "decimal_remainder"]) && call.args.last().is_some_and(varies)
         || is_one_of(&["cast", "cast_by_settings", "to_date", "to_number", "to_timestamp"])
             && function.arg_types().first().is_some_and(|ty| ty.scalar.category() == 'S' || ty.scalar == Scalar::Jsonb)
-            && part.any_column_refs()
+            && varies(part)
         || function.routine().is_some()
 }
 

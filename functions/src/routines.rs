@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use common::composites::version_of;
+use common::composites::{Attribute, RowDefinition, RowType, version_of};
 use common::datum::Datum;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
@@ -19,6 +19,7 @@ use crate::definition::{ArgType, Body, Definition};
 use crate::error::{FunctionError, Result};
 use crate::library::{multiranges, ranges};
 use crate::lifted::LiftedFunction;
+use crate::polymorphs::Polymorphs;
 use crate::registry;
 use crate::resolution::{Candidate, Selection, cast_arguments, select_among, select_operator_among};
 use crate::typed_expr::TypedExpr;
@@ -83,6 +84,8 @@ pub struct Routine {
     /// The last parameter takes the rest of the arguments as an array.
     pub is_variadic: bool,
     pub result: RoutineType,
+    /// Of a result that is a row of output arguments, their types: polymorphic ones are known in a call only.
+    pub outputs: Vec<RoutineType>,
     /// The domain whose conditions the result fulfils.
     pub result_domain: Option<Oid>,
     pub returns_set: bool,
@@ -239,6 +242,16 @@ impl Routine {
         definition
     }
 
+    /// The result, with the types that polymorphic output arguments have for these arguments.
+    fn with_outputs(&self, result: SqlType, given: &[SqlType]) -> Result<SqlType> {
+        let is_open = self.outputs.iter().any(|ty| matches!(ty, RoutineType::Polymorphic(_)));
+        let Some(row) = result.row_definition().filter(|_| is_open) else { return Ok(result) };
+        let polymorphs = Polymorphs::of(&self.definition().args, given).unwrap_or_default();
+        let column = |(column, ty): (&Attribute, &RoutineType)| Ok((column.name.clone(), polymorphs.concrete(ty.signature())?));
+        let columns = row.attributes.iter().zip(&self.outputs).map(column).collect::<Result<Vec<_>>>()?;
+        Ok(Scalar::Row(RowType::intern(RowDefinition::anonymous(columns))).into())
+    }
+
     /// Which parameter each argument is for, when so many have no name and the others these; `None` when it cannot be called so.
     fn places(&self, positional: usize, named: &[&str]) -> Option<Vec<usize>> {
         let last = self.parameters.len().checked_sub(1);
@@ -288,7 +301,8 @@ pub fn choose(
     let others = |routine: &Routine| routine.parameters.iter().zip(types).filter(|(parameter, ty)| !parameter.is_called(**ty)).count();
     let mut routines: Vec<&Arc<Routine>> = routines.iter().collect();
     routines.sort_by_key(|routine| (routine.is_variadic, others(routine)));
-    for routine in routines {
+    // Where arguments have names, none are gathered into an array.
+    for routine in routines.into_iter().filter(|routine| !routine.is_variadic || variadic || names.is_empty()) {
         let Some(places) = routine.places(positional, names) else { continue };
         let last = routine.parameters.len().saturating_sub(1);
         let spreads = routine.is_variadic && !variadic && places.contains(&last);
@@ -343,9 +357,9 @@ pub struct Ambiguous;
 pub fn call(cx: &ExprContext<'_>, routine: &Routine, args: Vec<TypedExpr>, row: Option<SqlType>) -> Result<TypedExpr> {
     let definition = routine.definition();
     let (cast, result) = cast_arguments(cx, &Candidate::of(definition, definition.args.clone()), args)?;
-    let result = row.unwrap_or(result);
+    let types: Vec<SqlType> = cast.iter().map(|arg| arg.ty.without_typmod()).collect();
+    let result = row.map_or_else(|| routine.with_outputs(result, &types), Ok)?;
     let collation = crate::collation::common_collation(&cast)?;
-    let types = cast.iter().map(|arg| arg.ty.without_typmod()).collect();
     let args = cast.into_iter().map(|arg| crate::casts::canonical(arg).expr).collect();
     let call = match result.scalar {
         Scalar::Range(_) if routine.is_constructor => registry::call_hidden(ranges::CONSTRUCTOR, types, result, args),
@@ -362,7 +376,7 @@ pub fn concrete(parameters: &[RoutineType], wanted: &RoutineType, given: &[SqlTy
     if let Some(last) = args.last().copied().filter(|_| given.len() > args.len()) {
         args.resize(given.len(), last);
     }
-    crate::polymorphs::Polymorphs::of(&args, given)?.concrete(wanted.signature()).ok()
+    Polymorphs::of(&args, given)?.concrete(wanted.signature()).ok()
 }
 
 /// A call of an aggregate for an array of the values of the rows.

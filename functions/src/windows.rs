@@ -14,7 +14,7 @@ pub use frames::{FrameEnd, FrameUnits, SoughtFrame};
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int32Array, Int64Array};
+use datafusion::arrow::array::{ArrayRef, AsArray, Float64Array, Int32Array, Int64Array};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Int32Type};
 use datafusion::error::Result as DataFusionResult;
 use datafusion::functions_window::nth_value;
@@ -308,14 +308,11 @@ impl PartitionEvaluator for Numbering {
         if self.0 == Ranking::RowNumber {
             return Ok(Arc::new(Int64Array::from_iter_values(1..=rows)));
         }
-        let Some(buckets) = values.first().filter(|v| !v.is_empty()) else {
+        // The buckets begin at the first row that tells how many there are.
+        let told = |buckets: &ArrayRef| (0..).zip(buckets.as_primitive::<Int32Type>()).find_map(|(row, count)| Some((row, count?.into())));
+        let Some((first, count)): Option<(i64, i64)> = values.first().and_then(told) else {
             return Ok(Arc::new(Int32Array::new_null(num_rows)));
         };
-        let buckets = buckets.as_primitive::<Int32Type>();
-        if buckets.is_null(0) {
-            return Ok(Arc::new(Int32Array::new_null(num_rows)));
-        }
-        let count = i64::from(buckets.value(0));
         if count <= 0 {
             let error = ValueError::new(SqlState::INVALID_ARGUMENT_FOR_NTILE, "argument of ntile must be greater than zero");
             return Err(raise(error));
@@ -326,7 +323,8 @@ impl PartitionEvaluator for Numbering {
             let in_larger = larger * (small + 1);
             if row < in_larger { row / (small + 1) } else { larger + (row - in_larger) / small.max(1) }
         };
-        Ok(Arc::new(Int32Array::from_iter_values((0..rows).map(|row| i32::try_from(bucket(row) + 1).unwrap_or(i32::MAX)))))
+        let number = |row: i64| (row >= first).then(|| i32::try_from(bucket(row - first) + 1).unwrap_or(i32::MAX));
+        Ok(Arc::new((0..rows).map(number).collect::<Int32Array>()))
     }
 
     fn evaluate_all_with_rank(&self, num_rows: usize, ranks: &[Range<usize>]) -> DataFusionResult<ArrayRef> {

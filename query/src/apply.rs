@@ -77,9 +77,9 @@ impl Apply {
         Self { guard, ..self }
     }
 
-    /// The same over another input of the same columns.
-    pub(crate) fn with_input(self, input: Arc<LogicalPlan>) -> Self {
-        Self { input, ..self }
+    /// The same over an input that has the columns which it names.
+    pub(crate) fn over(&self, input: Arc<LogicalPlan>) -> Result<Self> {
+        Ok(Self::new(input, Arc::clone(&self.dependent), self.kind, self.name.clone())?.guarded(self.guard.clone()))
     }
 
     /// The column of a value or an existence.

@@ -129,6 +129,12 @@ fn may_fail(plan: &LogicalPlan) -> bool {
     plan.max_rows().is_none_or(|rows| rows > 1) || plan_has_part(plan, |part| matches!(part, Expr::ScalarFunction(_) | Expr::Cast(_)))
 }
 
+/// Whether an operand of AND or OR keeps rows from a subquery in the next one that would fail for them.
+fn is_guard(first: &Expr, next: &Expr) -> bool {
+    let is_risky = |part: &Expr| subquery_of(part).is_some_and(|inner| plan_has_part(&inner.subquery, fails_readily));
+    has_part(next, is_risky) && !has_subquery(first) && !first.is_volatile()
+}
+
 /// Rewrites a plan from its leaves up.
 struct Applier {
     next: usize,
@@ -176,12 +182,19 @@ impl Applier {
                 Expr::Case(case) if case.expr.as_deref().is_none_or(|operand| *operand == lit(true)) && holds_subquery(&case) => {
                     done(self.case(case, input, in_filter, in_projection)?)
                 }
+                Expr::BinaryExpr(BinaryExpr { left, op: op @ (Operator::And | Operator::Or), right }) if is_guard(&left, &right) => {
+                    let is_open = if op == Operator::Or { left.clone().is_not_true() } else { left.clone().is_not_false() };
+                    let right = self.case(Case::new(None, vec![(Box::new(is_open), right)], None), input, false, false)?;
+                    done(Expr::BinaryExpr(BinaryExpr { left, op, right: Box::new(right) }))
+                }
                 Expr::ScalarSubquery(subquery) => {
                     let subquery = self.inside(subquery)?;
                     let is_correlated = !subquery.outer_ref_columns.is_empty();
                     let trusted =
                         is_correlated && (in_filter || in_projection) && self.trusts && Shape::Aggregate.fits(&subquery, input.schema())?;
-                    let is_needless = self.guard.is_some() && may_fail(&subquery.subquery);
+                    // One that stays is run before any row has asked for it. In a filter that is worth it: its value goes to the scans.
+                    let may_have_more = !is_correlated && !in_filter && subquery.subquery.max_rows().is_none_or(|rows| rows > 1);
+                    let is_needless = may_have_more || self.guard.is_some() && may_fail(&subquery.subquery);
                     if !is_needless && trusted {
                         return done(Expr::ScalarSubquery(self.distinguished(subquery)?));
                     }

@@ -43,7 +43,7 @@ impl OptimizerRule for PlaceFilters {
         let (moving, staying): (Vec<Expr>, Vec<Expr>) = conditions.into_iter().partition(|condition| may_pass(condition, &input));
         let below = match Apply::of(&input) {
             _ if moving.is_empty() => input,
-            Some(apply) => apply.clone().with_input(Arc::new(filtered(LogicalPlan::clone(&apply.input), moving)?)).into_plan(),
+            Some(apply) => apply.over(Arc::new(filtered(LogicalPlan::clone(&apply.input), moving)?))?.into_plan(),
             None => pushed(filtered(input, moving)?, config)?.data,
         };
         Ok(Transformed::yes(filtered(below, staying)?))

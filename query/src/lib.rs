@@ -11,7 +11,8 @@
 //! - `simplify`: constants, and the forms of conditions. `recursion`: WITH RECURSIVE.
 //! - `filter_placement`, `short_circuit`, `call_order`: for which rows, and in which order, expressions are computed.
 //! - [`index_lookup`]: from entries of a global index to the rows.
-//! - `correlation`, `correlated_names`: which correlated subqueries become joins, and by what names; `apply`, `apply_exec`: the dependent join for all others.
+//! - `correlation`, `correlated_names`: which correlated subqueries become joins, and by what names; `apply`, `apply_exec`: the dependent join for all others;
+//!   `apply_placement`: for which rows it runs.
 //! - [`fragment`]: runs a fragment on a worker. [`codec`]: plans to bytes and back. [`errors`]: DataFusion's errors to reports.
 //! - [`explain`]: plans as text.
 //! - [`row_expression`]: expressions over one row. [`stored_expression`]: those that the catalog keeps for indexes; `index_conditions`: which conditions
@@ -20,6 +21,7 @@
 pub mod access;
 mod apply;
 mod apply_exec;
+mod apply_placement;
 mod call_order;
 pub mod codec;
 pub mod context;

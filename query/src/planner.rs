@@ -31,6 +31,7 @@ use futures::StreamExt;
 use rpc::worker_api::BatchStream;
 
 use crate::apply_exec::QueryPlanner;
+use crate::apply_placement::PlaceApplies;
 use crate::call_order::KeepCallOrder;
 use crate::context::StatementContext;
 use crate::correlation::{self, ApplyTheRest, Tolerant};
@@ -180,6 +181,7 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
             _ => rules.push(rule),
         }
     }
+    rules.push(Arc::new(PlaceApplies));
     rules
 }
 

@@ -113,6 +113,7 @@ mod windows;
 pub use domain::domain_conditions;
 pub(crate) use expression::is_bare_function;
 pub(crate) use output_name::of as output_name;
+pub use parts::is_change;
 pub(crate) use scope::folded;
 
 use environment::Environment;
@@ -158,6 +159,8 @@ pub(crate) struct Binder<'a> {
     open_literals: RefCell<HashMap<Expr, TypedExpr>>,
     /// Where columns stand for the first time outside of aggregates: grouping may refuse them later.
     column_places: RefCell<HashMap<Column, Location>>,
+    /// The columns of JOIN … USING that are computed, each with what it is: grouping by that will do.
+    merged_values: RefCell<HashMap<Expr, Expr>>,
     /// Whether the next SELECT leaves output columns of an open type open, for a set operation or an INSERT around it.
     keeps_open: Cell<bool>,
     missing_rows: Cell<MissingRows>,
@@ -378,6 +381,7 @@ impl<'a> Binder<'a> {
             parts: RefCell::default(),
             open_literals: RefCell::default(),
             column_places: RefCell::default(),
+            merged_values: RefCell::default(),
             keeps_open: Cell::new(false),
             missing_rows: Cell::default(),
             views: RefCell::default(),

@@ -166,6 +166,8 @@ pub struct BoundPart {
     pub rows: String,
     pub types: Vec<SqlType>,
     pub statement: BoundStatement,
+    /// Nothing reads its rows: it runs behind the main statement.
+    pub is_unread: bool,
 }
 
 /// A change of one table by a condition over its own columns.

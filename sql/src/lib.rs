@@ -41,6 +41,7 @@ mod insert_syntax;
 pub mod literals;
 pub mod names;
 mod nesting;
+mod number_tokens;
 pub mod object_syntax;
 pub mod operator_statements;
 pub mod operator_syntax;
@@ -74,5 +75,5 @@ pub mod view_syntax;
 pub use bind::row_locks::LockedRows;
 pub use bind::{
     IndexPart, bind, bind_check, bind_copy_condition, bind_expression, bind_index_part, bind_parameter_value, bind_trigger_condition,
-    domain_conditions, find_relation, ident_name, updatable_columns,
+    domain_conditions, find_relation, ident_name, is_change, updatable_columns,
 };

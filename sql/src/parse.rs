@@ -27,6 +27,7 @@ use crate::inheritance_syntax;
 use crate::insert_syntax;
 use crate::names::Names;
 use crate::nesting;
+use crate::number_tokens;
 use crate::object_syntax::{self, ObjectStatement};
 use crate::operator_tokens;
 use crate::other_dialects;
@@ -199,13 +200,9 @@ pub fn parse_expression(text: &str) -> Result<Expr, Report> {
 
 /// Parses the name of a type.
 pub fn parse_type(text: &str) -> Result<DataType, Report> {
-    let dialect = PartitaDialect::default();
-    let mut parser = Parser::new(&dialect).with_recursion_limit(NESTING_MAX).with_tokens_with_locations(tokenize(text)?);
-    let ty = parser.parse_data_type().map_err(|e| syntax_error(e, text))?;
-    match parser.peek_token().token {
-        Token::EOF => Ok(ty),
-        _ => Err(near(&parser.peek_token(), text)),
-    }
+    let mut tokens = tokenize(text)?;
+    spellings::normalise(&mut tokens)?;
+    parse_whole(tokens, text, |parser| parser.parse_data_type())
 }
 
 /// Parses one query by itself.
@@ -283,7 +280,7 @@ fn cut_name(name: &mut String) -> Option<Report> {
 
 /// The tokens of a text, and what is to be told of its names.
 fn tokens_and_notices(text: &str) -> Result<(Vec<TokenWithSpan>, Vec<Report>), Report> {
-    let mut tokens = join_adjacent_strings(operator_tokens(text)?);
+    let mut tokens = join_adjacent_strings(number_tokens::join(operator_tokens(text)?, text));
     let mut notices = Vec::new();
     for token in &mut tokens {
         let Token::Word(word) = &mut token.token else { continue };
@@ -449,10 +446,10 @@ fn refuse_neighbours(tokens: &[TokenWithSpan], source: &str) -> Result<(), Repor
             {
                 return Err(Report { message: format!("trailing junk after parameter at or near \"{name}\""), ..near(token, source) });
             }
-            (_, Token::HexStringLiteral(digits)) => {
-                let offset = Places::new(source).offset(token.span.start);
-                if source[offset..].starts_with('0') {
-                    return Err(junk(&format!("0x{digits}"), token, source));
+            (_, Token::HexStringLiteral(_)) => {
+                let rest = &source[Places::new(source).offset(token.span.start)..];
+                if rest.starts_with('0') {
+                    return Err(junk(rest.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or(rest), token, source));
                 }
             }
             _ => {}

@@ -362,7 +362,13 @@ pub(crate) const ROW_VALUE: &str = "\u{1}row value";
 /// `t.*` as an operand is the row as one value: it is said as an argument of [`ROW_VALUE`].
 fn row_values(tokens: &mut Vec<TokenWithSpan>) {
     use Keyword::{AND, BETWEEN, CASE, ELSE, HAVING, IN, IS, NOT, ON, OR, THEN, WHEN, WHERE};
-    let is_operator = |token: &Token| matches!(token, Token::Eq | Token::Neq | Token::Lt | Token::Gt | Token::LtEq | Token::GtEq);
+    let is_operator = |token: &Token| {
+        use Token as T;
+        matches!(
+            token,
+            T::Eq | T::Neq | T::Lt | T::Gt | T::LtEq | T::GtEq | T::Plus | T::Minus | T::StringConcat | T::CustomBinaryOperator(_)
+        )
+    };
     let is_one_of =
         |token: &Token, keywords: &[Keyword]| matches!(token, Token::Word(w) if w.quote_style.is_none() && keywords.contains(&w.keyword));
     let significant: Vec<usize> = significant(tokens).map(|(at, _)| at).collect();

@@ -32,7 +32,8 @@ pub struct Rules {
 static KNOWN: LazyLock<ArcSwap<HashMap<String, Arc<Rules>>>> = LazyLock::new(ArcSwap::default);
 
 impl Rules {
-    /// The rules of a language tag, as `de-AT`, `und-u-ks-level2` or ICU's older `de@collation=phonebook`; 22023 for what is none.
+    /// The rules of a language tag, as `de-AT`, `und-u-ks-level2` or ICU's older `de@collation=phonebook`; 22023 for what is none, 0A000 for
+    /// keys that the collator does not follow.
     pub fn of(tag: &str) -> Result<Arc<Self>, ValueError> {
         if let Some(known) = KNOWN.load().get(tag) {
             return Ok(Arc::clone(known));
@@ -42,6 +43,11 @@ impl Rules {
             ValueError::new(SqlState::INVALID_PARAMETER_VALUE, message)
         };
         let locale: Locale = modern_tag(tag).parse().map_err(|_| unknown("U_ILLEGAL_ARGUMENT_ERROR"))?;
+        if let Some(key) =
+            [key!("kb"), key!("kr"), key!("kv")].into_iter().find(|key| locale.extensions.unicode.keywords.get(key).is_some())
+        {
+            return Err(ValueError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("the key {key} of a locale is not supported")));
+        }
         let collator = Collator::try_new((&locale).into(), options(&locale)).map_err(|error| unknown(&error.to_string()))?;
         let rules = Arc::new(Self { collator, locale });
         KNOWN.rcu(|known| {
@@ -116,6 +122,8 @@ fn modern_tag(tag: &str) -> String {
             ),
             "colstrength" => ("ks", strength_tag(&value)),
             "colnumeric" => ("kn", yes_or_no(&value)),
+            "colbackwards" => ("kb", yes_or_no(&value)),
+            "colreorder" => ("kr", value.as_str()),
             "colcaselevel" => ("kc", yes_or_no(&value)),
             "colcasefirst" => ("kf", if value == "no" { "false" } else { &value }),
             "colalternate" => ("ka", if value == "non-ignorable" { "noignore" } else { &value }),

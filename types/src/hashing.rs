@@ -184,6 +184,8 @@ fn of_value(value: &Datum, ty: SqlType, seed: Seed) -> u64 {
 /// A scalar document is an array of one to PostgreSQL.
 fn of_document(value: &Json, seed: Seed) -> u64 {
     let start = match (value, seed) {
+        (Json::Array(elements), _) if elements.is_empty() => return seed.unwrap_or(0),
+        (Json::Object(members), _) if members.is_empty() => return seed.unwrap_or(0),
         (Json::Array(_) | Json::Object(_), _) => 0,
         (_, None) => 0x4000_0000,
         (_, Some(_)) => 0x4000_0000_4000_0000,

@@ -26,6 +26,8 @@ fn value_of((key, part): (&str, &str), ty: SqlType, base: &Datum, settings: &For
         return populate(if let Datum::Bytea(row) = base { Some(row) } else { None }, part, definition, settings);
     }
     match (ty.scalar, ty.is_array) {
+        // A string is read, and written anew.
+        (Scalar::Json, false) if kind == "string" => return Ok(Datum::Text(json::quote(&json::as_text(part)?.unwrap_or_default()))),
         (Scalar::Json, false) => return Ok(Datum::Text(part.to_owned())),
         (Scalar::Jsonb, false) => return json::to_jsonb(part).map(Datum::Text),
         _ => {}

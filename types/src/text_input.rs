@@ -129,7 +129,7 @@ pub(crate) fn parse_oid(text: &str) -> Result<u32, ValueError> {
 /// The type that a plain name (either pg_type's or SQL's, with `[]` for the array) stands for, without a modifier.
 pub fn type_by_name(name: &str) -> Option<SqlType> {
     let name = trim(name).to_ascii_lowercase();
-    let name = name.strip_prefix("pg_catalog.").unwrap_or(&name);
+    let (name, is_qualified) = name.strip_prefix("pg_catalog.").map_or((name.as_str(), false), |name| (name, true));
     let (base, is_array) = match name.strip_suffix("[]") {
         Some(base) => (trim(base), true),
         None => (name, false),
@@ -143,7 +143,7 @@ pub fn type_by_name(name: &str) -> Option<SqlType> {
         "int" => "integer",
         "decimal" => "numeric",
         "float" => "double precision",
-        "char" => "character",
+        "char" if !is_qualified => "character",
         other => other,
     };
     let row = SCALARS.iter().find(|row| row.4 == base).or_else(|| SCALARS.iter().find(|row| row.3 == base))?;

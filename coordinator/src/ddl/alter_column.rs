@@ -143,9 +143,11 @@ pub(super) async fn set_type(
         column.domain = domain;
         column.collation = collation;
         column.missing = Datum::Null;
-        if let Some(default) = default.filter(|_| ty.without_typmod() != from.without_typmod()) {
+        if let Some(default) = default.filter(|_| ty.without_typmod() != from.without_typmod() || from.scalar == Scalar::Interval) {
             // The default keeps its value: it is cast from the type that it had.
-            let is_plain = sql::bind_expression(&default, &[], ty, &around.settings.for_definition()).is_ok();
+            let is_literal =
+                matches!(sql::parse::parse_expression(&default)?, Expr::Value(literal) if literal.clone().into_string().is_some());
+            let is_plain = !is_literal && sql::bind_expression(&default, &[], ty, &around.settings.for_definition()).is_ok();
             column.default = Some(if is_plain { default } else { format!("CAST({default} AS {})", type_name(from)) });
         }
         let KeySchema { hash_columns, hash_buckets, .. } = table.partitioning.key;

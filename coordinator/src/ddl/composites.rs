@@ -7,7 +7,7 @@ use common::composites::{Attribute, RowDefinition, RowType};
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use common::types::{Scalar, SqlType};
+use common::types::SqlType;
 use common::user_types::{UserType, UserTypeKind};
 use sql::alter_table_syntax::TableAction;
 use sql::bind::type_name::named_type;
@@ -195,10 +195,7 @@ fn add(
 /// The type of a column, and the domain that it is of.
 fn attribute_type(around: &Surroundings, name: &Ident, data_type: &DataType) -> Result<(SqlType, Option<Oid>), Report> {
     let named = named_type(data_type, &around.settings).map_err(|error| error.report())?;
-    if matches!(named.ty.scalar, Scalar::Record | Scalar::Void | Scalar::Unknown) {
-        let message = format!("column \"{}\" has pseudo-type {}", folded(name), named.ty.plain_name());
-        return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message));
-    }
+    super::definition::refuse_pseudo_type(&folded(name), named.ty)?;
 
     Ok((named.ty, named.domain_oid()))
 }

@@ -227,7 +227,8 @@ fn draft(
     if let Some(query) = &create.query {
         let parsed = prepared.statement.with_statement(Statement::Query(query.clone()));
         let bound = session.prepare(&parsed, Vec::new())?;
-        let BoundStatement::Query { query, .. } = &bound.bound.statement else {
+        let main = if let BoundStatement::Parts(parts) = &bound.bound.statement { &parts.main } else { &bound.bound.statement };
+        let BoundStatement::Query { query, .. } = main else {
             return Err(Report::unsupported("CREATE TABLE AS of something that is no query"));
         };
         for (at, column) in query.columns.iter().enumerate() {
@@ -235,6 +236,7 @@ fn draft(
             if draft.columns.iter().any(|c| c.name == shown) {
                 return Err(Report::new(SqlState::DUPLICATE_COLUMN, format!("column \"{shown}\" specified more than once")));
             }
+            super::definition::refuse_pseudo_type(&shown, column.ty)?;
             draft.columns.push(Column {
                 attnum: super::definition::attnum(at)?,
                 name: shown,
@@ -275,7 +277,12 @@ async fn fill(session: &mut Session, create: &CreateTable, query: &Query) -> Res
     if create.with_data.as_ref().is_some_and(|w| w.to_string().contains("NO DATA")) {
         return Ok(StatementResult::Command("CREATE TABLE AS".into()));
     }
-    let text = format!("INSERT INTO {} {query}", create.name);
+    // Changes in WITH stand before the whole statement.
+    let with = query.with.as_ref().filter(|with| with.cte_tables.iter().any(sql::is_change));
+    let text = match with {
+        Some(with) => format!("{with} INSERT INTO {} {}", create.name, Query { with: None, ..query.clone() }),
+        None => format!("INSERT INTO {} {query}", create.name),
+    };
     let parsed = sql::parse::parse_statements(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
     let mut insert = Prepared::bind(session, &parsed, Vec::new())?;
     insert.allow_insert(session);

@@ -14,7 +14,7 @@ use sql::bind::type_name::{NamedType, named_type};
 use sql::pinning::pinned_text;
 use sql::sequence_syntax::{SequenceOptions, of_parser_options};
 use sqlparser::ast::{
-    CheckConstraint, ColumnDef, ColumnOption, ColumnOptionDef, ConstraintCharacteristics, DataType, Expr, Ident,
+    CastKind, CheckConstraint, ColumnDef, ColumnOption, ColumnOptionDef, ConstraintCharacteristics, DataType, Expr, Ident,
     IndexColumn as IndexColumnTree, NullsDistinctOption, TableConstraint,
 };
 
@@ -95,10 +95,7 @@ impl TableDraft {
             None => named_type(&tree.data_type, &around.settings).map_err(|e| e.report())?,
         };
         let ty = named.ty;
-        if matches!(ty.scalar, Scalar::Record | Scalar::Void | Scalar::Unknown) {
-            let message = format!("column \"{name}\" has pseudo-type {}", ty.plain_name());
-            return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message));
-        }
+        refuse_pseudo_type(&name, ty)?;
         let mut column = Column {
             attnum: attnum(self.columns.len())?,
             name: name.clone(),
@@ -227,6 +224,14 @@ fn refuse_system_name(name: &str) -> Result<(), Report> {
     Ok(())
 }
 
+/// 42P16 for a column of a type that no value can be kept as.
+pub(super) fn refuse_pseudo_type(column: &str, ty: SqlType) -> Result<(), Report> {
+    if ty.scalar.category() == 'P' || ty.scalar == Scalar::Unknown {
+        return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, format!("column \"{column}\" has pseudo-type {}", ty.plain_name())));
+    }
+    Ok(())
+}
+
 /// The type of a serial column.
 fn serial_type(ty: &DataType) -> Option<SqlType> {
     let scalar = match ty.to_string().to_lowercase().as_str() {
@@ -266,7 +271,9 @@ fn refuse_second(column: &Column, new: Second, table: &str) -> Result<(), Report
 
 /// The text of a default of a column or a domain, once it is known to fit its type.
 pub(super) fn default_text(expr: &Expr, name: &str, ty: SqlType, around: &Surroundings) -> Result<String, Report> {
-    let text = stored_text(expr, around)?;
+    let names_relation = ty == Scalar::Regclass.into() && matches!(expr, Expr::Value(_));
+    let typed = || Expr::Cast { kind: CastKind::DoubleColon, expr: Box::new(expr.clone()), data_type: DataType::Regclass, format: None };
+    let text = if names_relation { stored_text(&typed(), around)? } else { stored_text(expr, around)? };
     if stored_expression::names_columns(expr) {
         return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use column reference in DEFAULT expression"));
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use catalog::changes::Change;
 use catalog::objects::{ForeignKey, Generated, IndexColumn, Table, UniqueConstraint};
 use catalog::partitions::{PartitionBound, PartitionKey, PartitionStrategy, RangeEnd};
+use common::collations::Collation;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
@@ -245,6 +246,14 @@ fn qualified(around: &Surroundings, table: &Table) -> String {
 fn read(around: &Surroundings, parent: &Table, tree: &ForValues) -> Result<PartitionBound, Report> {
     let key = parent.partition_key.as_ref().ok_or_else(|| Report::internal("the table is not partitioned"))?;
     let columns: Vec<_> = key.columns.iter().filter_map(|attnum| parent.column(*attnum)).collect();
+    // Bounds are compared by code points.
+    let has_other_order = |collation: Collation| match key.strategy {
+        PartitionStrategy::Range => collation.definition().locale.is_some(),
+        _ => !collation.definition().is_deterministic,
+    };
+    if columns.iter().filter_map(|column| column.collation).any(has_other_order) {
+        return Err(Report::unsupported("a partition of a key in this collation"));
+    }
     let constant = |expr: &Expr, ty: SqlType| -> Result<Datum, Report> {
         let bound = sql::bind_expression(&expr.to_string(), &[], ty, &around.settings)
             .map_err(|e| Report { message: e.report().message.replace("this expression", "partition bound"), ..e.report() })?;

@@ -25,7 +25,7 @@ use sqlparser::tokenizer::{Token, Tokenizer};
 use types::quoting::quote_ident;
 
 use super::alter_relation::has_no;
-use super::definition::default_text;
+use super::definition::{default_text, refuse_pseudo_type};
 use super::{ATTEMPTS_MAX, Ids, Surroundings, folded, foreign_key, policies, propose, split_name, stored_expression, too_many_attempts};
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
@@ -164,6 +164,7 @@ fn columns(session: &Session, prepared: &Prepared, create: &CreateView) -> Resul
         if columns.iter().any(|(other, _)| *other == name) {
             return Err(Report::new(SqlState::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once")));
         }
+        refuse_pseudo_type(&name, column.ty)?;
         columns.push((name, column.ty));
     }
     Ok(columns)

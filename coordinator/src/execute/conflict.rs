@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
+use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::LogicalPlan;
@@ -31,6 +32,9 @@ use query::row_expression::RowExpression;
 /// How often a row is tried when the row that it collides with comes and goes.
 const ATTEMPTS_MAX: u32 = 100;
 
+/// The rows that a statement has written, by table and key: it changes none of them again.
+pub type Touched = HashSet<(Oid, Bytes)>;
+
 /// What is proposed.
 pub struct Proposed<'a> {
     pub target: Arc<TargetTable>,
@@ -46,20 +50,19 @@ pub struct Proposed<'a> {
 struct Update {
     assignments: Vec<(usize, RowExpression)>,
     filter: Option<RowExpression>,
-    /// The same as a plan, where there are subqueries in it.
+    /// The same as a plan, where it takes one.
     plan: Option<Box<LogicalPlan>>,
 }
 
 /// Inserts the visible rows; answers the rows that were inserted or updated, as they are now.
 pub async fn insert(session: &mut Session, proposed: &Proposed<'_>, rows: Vec<Vec<Datum>>) -> Result<Vec<Vec<Datum>>, Report> {
     let coordinator = Arc::clone(&session.coordinator);
-    let update = proposed.compile()?;
     let mut own = None;
     if !session.transaction.is_open() {
         own = Some(Transaction::begin(&coordinator).await?);
     }
     let mut writes = WriteSet::default();
-    let result = proposed.write(session, own.as_mut(), update.as_ref(), rows, &mut writes).await;
+    let result = proposed.add(session, own.as_mut(), rows, (&mut writes, &mut Touched::new())).await;
     let version = proposed.target.version;
     let wait = session.lock_wait();
     let refusal = match (result, own) {
@@ -112,22 +115,12 @@ impl Proposed<'_> {
     pub async fn add(
         &self,
         session: &mut Session,
-        own: Option<&mut Transaction>,
+        mut own: Option<&mut Transaction>,
         rows: Vec<Vec<Datum>>,
-        writes: &mut WriteSet,
+        (writes, touched): (&mut WriteSet, &mut Touched),
     ) -> Result<Vec<Vec<Datum>>, Report> {
         let update = self.compile()?;
-        self.write(session, own, update.as_ref(), rows, writes).await
-    }
-
-    async fn write(
-        &self,
-        session: &mut Session,
-        mut own: Option<&mut Transaction>,
-        update: Option<&Update>,
-        rows: Vec<Vec<Datum>>,
-        writes: &mut WriteSet,
-    ) -> Result<Vec<Vec<Datum>>, Report> {
+        let update = update.as_ref();
         refuse_deferrable(&self.target, self.on_conflict.arbiter)?;
         let mut keyed = Vec::with_capacity(rows.len());
         let mut row_ids = RowIds::default();
@@ -139,13 +132,12 @@ impl Proposed<'_> {
             keyed.push((key, stored));
         }
         if self.only_the_key_is_unique(session) {
-            return self.write_locked(session, own, update, keyed, writes).await;
+            return self.write_locked(session, own, update, keyed, (writes, touched)).await;
         }
         let deciding = UniqueKey::all(&session.state(), &self.target, self.on_conflict.arbiter)?;
         let mut written = Vec::new();
-        let mut touched = HashSet::new();
         for (key, stored) in keyed {
-            written.extend(self.try_one(session, own.as_deref_mut(), update, &deciding, (key, stored), &mut touched).await?);
+            written.extend(self.try_one(session, own.as_deref_mut(), update, &deciding, (key, stored), touched).await?);
         }
         Ok(written)
     }
@@ -156,33 +148,34 @@ impl Proposed<'_> {
         own: Option<&mut Transaction>,
         update: Option<&Update>,
         rows: Vec<(Bytes, Vec<Datum>)>,
-        writes: &mut WriteSet,
+        (writes, touched): (&mut WriteSet, &mut Touched),
     ) -> Result<Vec<Vec<Datum>>, Report> {
         let wait = session.lock_wait();
         let keys = rows.iter().map(|(key, _)| key.clone()).collect();
         let existing = lock_rows(transaction_of(session, own).await?, &self.target, keys, LockMode::ForUpdate, wait).await?;
         let bound = session.transaction.bound();
-        let (mut written, mut touched) = (Vec::new(), HashSet::new());
+        let (mut written, mut inserted) = (Vec::new(), HashSet::new());
         for ((key, stored), existing) in rows.into_iter().zip(existing) {
-            let is_first = touched.insert(key.clone());
+            let row = (self.target.table.oid, key.clone());
             if let Some(existing) = &existing {
                 bound.check(existing.version)?;
             }
             match (existing, update) {
-                (None, _) if is_first => {
+                (None, _) if inserted.insert(key.clone()) => {
+                    touched.insert(row);
                     written.push(self.target.visible_of(&stored));
                     self.target.add_insert(writes, key, &stored)?;
                 }
                 (_, None) => {}
-                (_, Some(_)) if !is_first => return Err(second_time()),
-                (Some(found), Some(update)) => {
+                (Some(found), Some(update)) if !touched.contains(&row) => {
                     let old = self.target.decode(&found.row)?;
                     if let Some(new) = self.updated(session, update, &old, &stored).await? {
+                        touched.insert(row);
                         written.push(self.target.visible_of(&new));
                         self.target.add_update(writes, key, &old, &new, Precondition::None)?;
                     }
                 }
-                (None, Some(_)) => return Err(second_time()),
+                (_, Some(_)) => return Err(second_time()),
             }
         }
         Ok(written)
@@ -233,12 +226,9 @@ impl Proposed<'_> {
     async fn planned(&self, session: &mut Session, plan: &LogicalPlan, pair: Vec<Datum>) -> Result<Option<Vec<(usize, Datum)>>, Report> {
         let ConflictAction::Update { assignments, .. } = &self.on_conflict.action else { return Ok(None) };
         let inputs: Vec<SqlType> = self.types.iter().chain(self.types).copied().collect();
-        let assigned = assignments.iter().map(|(at, _)| self.types[*at]);
-        let outputs: Vec<SqlType> = assigned.chain([Scalar::Bool.into()]).collect();
+        let outputs: Vec<SqlType> = assignments.iter().map(|(at, _)| self.types[*at]).collect();
         let mut rows = self.given.over_written(session, plan, (&inputs, &[pair]), &outputs).await?;
-        let mut values = rows.pop().ok_or_else(|| Report::internal("the plan of ON CONFLICT gives no row"))?;
-        let holds = values.pop() == Some(Datum::Bool(true));
-        Ok(holds.then(|| assignments.iter().map(|(at, _)| *at).zip(values).collect()))
+        Ok(rows.pop().map(|values| assignments.iter().map(|(at, _)| *at).zip(values).collect()))
     }
 
     async fn try_one(
@@ -248,9 +238,9 @@ impl Proposed<'_> {
         update: Option<&Update>,
         deciding: &[UniqueKey<'_>],
         (key, stored): (Bytes, Vec<Datum>),
-        touched: &mut HashSet<Bytes>,
+        touched: &mut Touched,
     ) -> Result<Option<Vec<Datum>>, Report> {
-        let (version, wait) = (self.target.version, session.lock_wait());
+        let (table, version, wait) = (self.target.table.oid, self.target.version, session.lock_wait());
         for _ in 0..ATTEMPTS_MAX {
             let transaction = transaction_of(session, own.as_deref_mut()).await?;
             let Some(existing) = existing_row(transaction, deciding, (&key, &stored), wait).await? else {
@@ -259,14 +249,14 @@ impl Proposed<'_> {
                 let refusal = transaction.write(version, &mut writes, wait).await?;
                 self.refused(session, refusal)?;
                 session.row_events.append(&mut writes.take_events());
-                touched.insert(key);
+                touched.insert((table, key));
                 return Ok(Some(self.target.visible_of(&stored)));
             };
             let bound = session.transaction.bound();
             if update.is_none() && bound.is_none() {
                 return Ok(None);
             }
-            if update.is_some() && touched.contains(&existing) {
+            if update.is_some() && touched.contains(&(table, existing.clone())) {
                 return Err(second_time());
             }
             let transaction = transaction_of(session, own.as_deref_mut()).await?;
@@ -275,9 +265,9 @@ impl Proposed<'_> {
             let Some(found) = locked.into_iter().next().flatten() else { continue };
             bound.check(found.version)?;
             let Some(update) = update else { return Ok(None) };
-            touched.insert(existing.clone());
             let old = self.target.decode(&found.row)?;
             let Some(new) = self.updated(session, update, &old, &stored).await? else { return Ok(None) };
+            touched.insert((table, existing.clone()));
             let mut writes = WriteSet::default();
             self.target.add_update(&mut writes, existing, &old, &new, Precondition::None)?;
             let refusal = match own.as_deref_mut() {

@@ -4,6 +4,9 @@
 //! All parts read one snapshot, and none sees what another writes; what they tell each other are the rows that they return. So each part in turn finds its
 //! rows, locks them, and keeps what it is about to write; when all is known, the result too, the writes are sent in the parts' order, and the
 //! statement commits. A row that a part finds changed since the snapshot starts everything anew, at a new snapshot, with the locks kept.
+//!
+//! The order is PostgreSQL's: the parts whose rows are read, the main statement, and then the others, the last one first. ON CONFLICT alone meets what
+//! the parts before it have done to its table, so that is sent ahead of it; a statement that has one begins anew without its locks.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -19,7 +22,7 @@ use rpc::worker_api::{FoundRow, LockMode};
 use sql::bound::{BoundInsert, BoundMerge, BoundPart, BoundReturning, BoundStatement, OnConflict, OutputColumn, ViewCheck};
 
 use crate::execute::change::Change;
-use crate::execute::conflict::Proposed;
+use crate::execute::conflict::{Proposed, Touched};
 use crate::execute::given::Given;
 use crate::execute::insert::{Added, RowIds, add_row, finished};
 use crate::execute::instead;
@@ -46,7 +49,7 @@ pub struct Attempt<'a> {
     /// What the parts will write, in their order.
     writes: Vec<(Arc<TargetTree>, WriteSet)>,
     /// Rows that a part has changed already: no other part changes them again.
-    touched: HashSet<(Oid, Bytes)>,
+    touched: Touched,
 }
 
 /// A row that was locked has changed since the snapshot.
@@ -71,9 +74,10 @@ pub async fn execute(
     if !session.transaction.is_open() && (is_change(main) || parts.iter().any(|part| is_change(&part.statement))) {
         own = Some(Transaction::begin(&session.coordinator).await?);
     }
-    // What triggers have done in place of a change is undone when the statement begins again.
+    // What ON CONFLICT has written, and what triggers have done in place of a change, is undone when the statement begins again.
     let mut statements = parts.iter().map(|part| &part.statement).chain([main]);
-    let fires = statements.any(|statement| instead::of(prepared, statement).is_some());
+    let has_conflicts = |statement: &BoundStatement| matches!(statement, BoundStatement::Insert(insert) if insert.on_conflict.is_some());
+    let writes_early = statements.any(|statement| has_conflicts(statement) || instead::of(prepared, statement).is_some());
     let before = session.transaction.mark();
     for _ in 0..ATTEMPTS_MAX {
         let mut context = statement_context(session, &prepared.view).await?;
@@ -87,7 +91,13 @@ pub async fn execute(
                 }
                 return Err(concurrent_change(false));
             }
-            Ok(Err(Stale)) if fires => session.transaction.undo(before).await?,
+            Ok(Err(Stale)) if writes_early => match own.take() {
+                Some(begun) => {
+                    begun.abort().await;
+                    own = Some(Transaction::begin(&session.coordinator).await?);
+                }
+                None => session.transaction.undo(before).await?,
+            },
             Ok(Err(Stale)) => {}
             Ok(Ok((result, writes))) => {
                 write(session, own, writes).await?;
@@ -115,7 +125,7 @@ async fn attempt(
 ) -> Result<Result<Done, Stale>, Report> {
     let given = Given::new(context, &prepared.bound.parameters, parameters);
     let mut attempt = Attempt { prepared, given, writes: Vec::new(), touched: HashSet::new() };
-    for part in parts {
+    for part in parts.iter().filter(|part| !part.is_unread) {
         match attempt.run(session, own, &part.statement).await? {
             Ok(outcome) => attempt.given.add(&part.rows, &part.types, &outcome.rows)?,
             Err(Stale) => return Ok(Err(Stale)),
@@ -125,6 +135,11 @@ async fn attempt(
         Ok(outcome) => outcome,
         Err(Stale) => return Ok(Err(Stale)),
     };
+    for part in parts.iter().rev().filter(|part| part.is_unread) {
+        if let Err(Stale) = attempt.run(session, own, &part.statement).await? {
+            return Ok(Err(Stale));
+        }
+    }
     let count = outcome.count;
     let tag = match main {
         BoundStatement::Insert(_) => format!("INSERT 0 {count}"),
@@ -228,13 +243,16 @@ impl Attempt<'_> {
 
     /// ON CONFLICT: the rows of each table by themselves.
     async fn insert_or_update(
-        &self,
+        &mut self,
         session: &mut Session,
         own: &mut Option<Transaction>,
         targets: &TargetTree,
         (on_conflict, rows): (&OnConflict, Vec<Vec<Datum>>),
         writes: &mut WriteSet,
     ) -> Result<Vec<Added>, Report> {
+        for (changed, before) in self.writes.iter_mut().filter(|(changed, _)| changed.root().table.oid == targets.root().table.oid) {
+            send(session, own.as_mut(), changed, std::mem::take(before)).await?;
+        }
         let settings = session.expression_settings();
         let mut by_table: BTreeMap<Oid, Vec<Vec<Datum>>> = BTreeMap::new();
         for row in rows {
@@ -249,7 +267,7 @@ impl Attempt<'_> {
             let rows = rows.into_iter().map(|row| member.placed(row)).collect();
             let is_routed = table != targets.root().table.oid;
             let proposed = Proposed { target, on_conflict, types: &types, given: &self.given, settings: &settings, is_routed };
-            let done = proposed.add(session, own.as_mut(), rows, writes).await?;
+            let done = proposed.add(session, own.as_mut(), rows, (writes, &mut self.touched)).await?;
             written.extend(done.into_iter().map(|row| Added { table, row: member.shown(row) }));
         }
         Ok(written)
@@ -340,16 +358,12 @@ async fn write(session: &mut Session, mut own: Option<Transaction>, mut parts: V
     parts.retain(|(_, writes)| !writes.is_empty());
     let last = parts.pop();
     let wait = session.lock_wait();
-    for (targets, mut writes) in parts {
-        let refusal = match own.as_mut() {
-            Some(own) => own.write(targets.version(), &mut writes, wait).await?,
-            None => session.write(targets.version(), &mut writes, wait).await?,
-        };
-        if let Some(refusal) = refusal {
+    for (targets, writes) in parts {
+        if let Err(error) = send(session, own.as_mut(), &targets, writes).await {
             if let Some(own) = own {
                 own.abort().await;
             }
-            return Err(refused(session, &targets, &refusal));
+            return Err(error);
         }
     }
     let Some((targets, mut writes)) = last else {
@@ -372,6 +386,17 @@ async fn write(session: &mut Session, mut own: Option<Transaction>, mut parts: V
         None => session.write(targets.version(), &mut writes, wait).await?,
     };
     refusal.map_or(Ok(()), |refusal| Err(refused(session, &targets, &refusal)))
+}
+
+/// Sends the writes of one part.
+async fn send(session: &mut Session, own: Option<&mut Transaction>, targets: &TargetTree, mut writes: WriteSet) -> Result<(), Report> {
+    let wait = session.lock_wait();
+    let refusal = match own {
+        _ if writes.is_empty() => None,
+        Some(own) => own.write(targets.version(), &mut writes, wait).await?,
+        None => session.write(targets.version(), &mut writes, wait).await?,
+    };
+    refusal.map_or(Ok(()), |refusal| Err(refused(session, targets, &refusal)))
 }
 
 fn refused(session: &Session, targets: &TargetTree, refusal: &Refusal) -> Report {

@@ -364,8 +364,9 @@ fn prepare(
         return Err(Report::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many prepared statements"));
     }
     let settings = session.expression_settings();
-    let declared: Result<Vec<Option<SqlType>>, Report> =
-        types.iter().map(|t| sql_type(t, &settings).map(Some).map_err(|e| e.report())).collect();
+    // A modifier counts for nothing, but for that of a domain.
+    let bare = |ty: SqlType| Some(if ty.alias.is_some() { ty } else { ty.without_typmod() });
+    let declared: Result<Vec<_>, Report> = types.iter().map(|t| sql_type(t, &settings).map(bare).map_err(|e| e.report())).collect();
     let parsed = outer.statement.with_statement(statement.clone());
     let bound = session.prepare(&parsed, declared?)?;
     let created_micros = settings.statement_micros;
@@ -383,7 +384,7 @@ pub(super) fn prepared_with_values(
     let missing = || Report::new(SqlState::INVALID_SQL_STATEMENT_NAME, format!("prepared statement \"{name}\" does not exist"));
     let prepared = session.prepared.get(&name).ok_or_else(missing)?;
     let types = session.current_types(&prepared.bound.parameters);
-    if types.len() != arguments.len() {
+    if types.len() != arguments.len() && !types.is_empty() {
         return Err(Report::new(SqlState::SYNTAX_ERROR, format!("wrong number of parameters for prepared statement \"{name}\""))
             .with_detail(format!("Expected {} parameters but got {}.", types.len(), arguments.len())));
     }

@@ -5,7 +5,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use catalog::routines::{Routine, RoutineKind, RoutineType};
+use catalog::routines::{Routine, RoutineArgument, RoutineKind, RoutineType};
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
@@ -305,16 +305,19 @@ fn prepare(session: &Session, routine: Arc<Routine>, version: (CatalogVersion, u
         _ => (plpgsql::parse(&routine.body, &signature)?, None),
     };
     let mut given_types = inputs(&routine).map(|(at, _)| at).zip(types).collect::<HashMap<usize, &SqlType>>();
-    let shapes: Vec<Shape> = routine
-        .arguments
-        .iter()
-        .enumerate()
-        .map(|(at, argument)| match (given_types.remove(&at), &argument.ty) {
+    let mut output_types = match result.row_definition().filter(|_| routine.outputs().nth(1).is_some()) {
+        Some(row) => row.attributes.iter().map(|column| column.ty).collect(),
+        None => vec![result],
+    }
+    .into_iter();
+    let shape = |(at, argument): (usize, &RoutineArgument)| {
+        let of_output = argument.mode.is_output().then(|| output_types.next()).flatten();
+        match (given_types.remove(&at), &argument.ty) {
             (Some(ty), _) | (None, RoutineType::Value(ty)) => Shape::of(*ty),
-            // One output of a polymorphic type is the result.
-            (None, RoutineType::Pseudo(_)) => Shape::of(result),
-        })
-        .collect();
+            (None, RoutineType::Pseudo(_)) => Shape::of(of_output.unwrap_or(result)),
+        }
+    };
+    let shapes: Vec<Shape> = routine.arguments.iter().enumerate().map(shape).collect();
     let shown: Vec<String> = types.iter().map(|ty| ty.plain_name()).collect();
     let name = format!("{}({})", routine.name, shown.join(","));
     let instance = Arc::new(Instance::new(session, name, program, &shapes)?.collated(invocation.collation));

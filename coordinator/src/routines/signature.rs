@@ -74,6 +74,7 @@ fn operator_signature(operator: &Operator, schema: String) -> Callable {
         result: called_type(
             &operator.function.as_ref().map_or(RoutineType::Value(Scalar::Void.into()), |function| function.result.clone()),
         ),
+        outputs: Vec::new(),
         result_domain: None,
         returns_set: false,
         column: None,
@@ -102,6 +103,7 @@ fn signature(routine: &Routine, schema: String) -> Callable {
         domain: argument.domain,
     });
     let (result, column) = result(routine);
+    let outputs = routine.outputs().map(|output| called_type(&output.ty)).collect::<Vec<_>>();
     Callable {
         oid: routine.oid,
         schema,
@@ -112,6 +114,7 @@ fn signature(routine: &Routine, schema: String) -> Callable {
         parameters: parameters.collect(),
         is_variadic: routine.arguments.iter().any(|argument| argument.mode == ArgumentMode::Variadic),
         result: called_type(&result),
+        outputs: if outputs.len() > 1 || routine.kind == RoutineKind::Procedure { outputs } else { Vec::new() },
         result_domain: routine.outputs().next().map_or(routine.result_domain, |output| output.domain),
         returns_set: routine.returns_set,
         column,

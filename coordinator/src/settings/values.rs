@@ -42,6 +42,9 @@ pub(super) fn check(known: &Definition, name: &str, value: &str, current: &Forma
         return if value.eq_ignore_ascii_case(&known.default) { Ok(known.default.clone()) } else { Err(fixed(known)) };
     }
     match &known.kind {
+        Kind::Text if known.name == "timezone_abbreviations" && value != known.default => {
+            Err(Report::unsupported(format!("the set of time zone abbreviations \"{value}\"")))
+        }
         Kind::Text => Ok(value.to_owned()),
         Kind::Bool => parse_bool(value)
             .map(|on| if on { "on" } else { "off" }.to_owned())

@@ -9,10 +9,10 @@ use catalog::roles::SIGNAL_BACKEND;
 use catalog::state::CatalogState;
 use common::collations::{built_in, built_in_named};
 use common::datum::Datum;
-use common::error::Report;
+use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use common::types::{SCALARS, Scalar, SqlType};
+use common::types::Scalar;
 use common::user_types::UserType;
 use datafusion::logical_expr::LogicalPlan;
 use functions::context::{CatalogLookup, SessionSettings};
@@ -167,9 +167,13 @@ impl SystemContext {
             [name] => self.search_path().into_iter().find_map(|schema| self.relation_in(schema, name)),
             [schema, name] => self.relation_in(self.settings.schema_meant(schema), name),
             [database, schema, name] if *database == *self.settings.database => self.relation_in(self.settings.schema_meant(schema), name),
-            _ => {
-                let message = format!("cross-database references are not implemented: {text}");
+            [_, _, _] => {
+                let message = format!("cross-database references are not implemented: \"{}\"", parts.join("."));
                 return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+            _ => {
+                let message = format!("improper relation name (too many dotted names): {}", parts.join("."));
+                return Err(Report::new(SqlState::SYNTAX_ERROR, message));
             }
         })
     }
@@ -209,17 +213,19 @@ impl SystemContext {
         Some(names::qualified(objects::schema_name(&self.catalog, found.schema)?, &found.name))
     }
 
-    /// The type that a user made, or an array of it, of a name.
-    pub(super) fn user_type_by_name(&self, text: &str) -> Result<Option<Oid>, Report> {
-        let (base, is_array) = text.strip_suffix("[]").map_or((text, false), |base| (base, true));
-        let parts = names::split(base)?;
-        let types = self.catalog.user_types();
-        let found = match parts.as_slice() {
-            [name] => types.found_or_array(&self.settings.search_path, name),
-            [schema, name] => types.found_or_array(std::slice::from_ref(schema), name),
-            _ => None,
-        };
-        Ok(found.map(|(ty, is_said)| if is_array || is_said { ty.array_oid } else { ty.oid }))
+    /// The type that a text names as SQL does; or one that no value here has, by its name in pg_type.
+    pub(super) fn type_by_name(&self, text: &str) -> Result<Option<Oid>, Report> {
+        if text.trim().is_empty() {
+            return Err(Report::new(SqlState::SYNTAX_ERROR, format!("invalid type name \"{text}\"")));
+        }
+        let written = sql::parse::parse_type(text).map_err(|error| Report { position: None, ..error })?;
+        match sql::bind::type_name::sql_type(&written, &self.settings).map_err(|error| error.report()) {
+            Ok(ty) => Ok(Some(ty.oid())),
+            Err(error) if matches!(error.sqlstate, SqlState::UNDEFINED_OBJECT | SqlState::FEATURE_NOT_SUPPORTED) => {
+                Ok(super::lookup::own_type_named(text.trim().trim_start_matches("pg_catalog.").trim_matches('"')))
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// A type that a user made, by its oid or by its array's; whether it is the array's.
@@ -269,19 +275,6 @@ impl SystemContext {
     }
 }
 
-/// A type that the server is born with, by its name in pg_type, quoted or not.
-fn own_type(text: &str) -> Result<Option<SqlType>, Report> {
-    let (base, is_array) = text.strip_suffix("[]").map_or((text, false), |base| (base, true));
-    let parts = names::split(base)?;
-    let (([name], _) | ([_, name], true)) = (parts.as_slice(), parts.first().is_some_and(|schema| schema == "pg_catalog")) else {
-        return Ok(None);
-    };
-    let scalar = |name: &str| SCALARS.iter().find(|row| row.3 == name).map(|row| SqlType::from(row.0));
-    let array = || name.strip_prefix('_').and_then(scalar).map(SqlType::array_of);
-    let ty = SqlType::vector_named(name).or_else(|| scalar(name)).or_else(array);
-    Ok(ty.filter(|ty| !(is_array && ty.is_array)).map(|ty| if is_array { SqlType::array_of(ty) } else { ty }))
-}
-
 /// 42501 for a session that the current role may not end, nor what it does.
 fn may_end(state: &CatalogState, role: Oid, session: &SessionInfo, end: SessionEnd) -> Result<(), Report> {
     let refused = |message: &str| Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
@@ -319,10 +312,7 @@ impl ObjectNames for SystemContext {
             Scalar::Regprocedure => signatures::function(self, name)?,
             Scalar::Regoper => signatures::operator(name)?,
             Scalar::Regoperator => signatures::operator_of_types(self, name)?,
-            Scalar::Regtype => match own_type(name)? {
-                Some(ty) => Some(ty.oid()),
-                None => self.user_type_by_name(name)?,
-            },
+            Scalar::Regtype => self.type_by_name(name)?,
             Scalar::Regcollation => self.collation_by_name(name)?,
             _ => None,
         };

@@ -153,10 +153,6 @@ impl SystemContext {
 
     /// The type that words of SQL mean, as `double precision`.
     fn type_by_words(&self, text: &str) -> Result<Oid, Report> {
-        if let Some(oid) = self.user_type_by_name(text).ok().flatten() {
-            return Ok(oid);
-        }
-        let tree = sql::parse::parse_type(text)?;
-        Ok(sql::bind::type_name::sql_type(&tree, &self.settings).map_err(Report::from)?.oid())
+        self.type_by_name(text)?.ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, format!("type \"{text}\" does not exist")))
     }
 }

@@ -105,8 +105,7 @@ fn to_text(value: &Datum, from: SqlType, to: SqlType, env: &CastEnvironment<'_>)
 
 fn from_text(text: &str, to: SqlType, env: &CastEnvironment<'_>) -> Result<Datum, ValueError> {
     // The modifier comes later, and then knows whether the cast is explicit.
-    let bare = if to.scalar == Scalar::Interval { to } else { to.without_typmod() };
-    text_input::parse(text, bare, env.format)
+    text_input::parse(text, to.without_typmod(), env.format)
 }
 
 /// A number of any type into another; `None` when one of them is no number.

@@ -32,6 +32,7 @@ fn integers() -> Vec<Definition> {
         row("lcm(int8,int8) int8", |a| int8(float::lcm(a.int8(0)?, a.int8(1)?))),
         row("int4inc(int4) int4", |a| a.int4(0)?.checked_add(1).map(Datum::Int4).ok_or_else(|| ValueError::out_of_range("integer"))),
         row("int8inc(int8) int8", |a| int8(i128::from(a.int8(0)?) + 1)),
+        row("int8dec(int8) int8", |a| int8(i128::from(a.int8(0)?) - 1)),
         row("factorial(int8) numeric", |a| decimal::factorial(a.int8(0)?).map(Datum::Numeric)),
     ]
 }
@@ -60,6 +61,7 @@ fn numerics() -> Vec<Definition> {
         row("gcd(numeric,numeric) numeric", |a| two(a, decimal::gcd)),
         row("lcm(numeric,numeric) numeric", |a| two(a, decimal::lcm)),
         row("log(numeric,numeric) numeric", |a| two(a, decimal::log)),
+        row("numeric_log(numeric,numeric) numeric", |a| two(a, decimal::log)),
         row("scale(numeric) int4", |a| Ok(decimal::scale(a.numeric(0)?).map_or(Datum::Null, Datum::Int4))),
         row("min_scale(numeric) int4", |a| Ok(decimal::min_scale(a.numeric(0)?).map_or(Datum::Null, Datum::Int4))),
         row("numeric_inc(numeric) numeric", |a| decimal::add(a.numeric(0)?, &Numeric::from(1_i64)).map(Datum::Numeric)),
@@ -74,9 +76,9 @@ fn numerics() -> Vec<Definition> {
     of_numeric(&mut out, &["trunc"], |a| decimal::trunc(a.numeric(0)?, 0).map(Datum::Numeric));
     of_numeric(&mut out, &["ceil", "ceiling"], |a| decimal::ceil(a.numeric(0)?).map(Datum::Numeric));
     of_numeric(&mut out, &["floor"], |a| decimal::floor(a.numeric(0)?).map(Datum::Numeric));
-    of_numeric(&mut out, &["sqrt"], |a| decimal::sqrt(a.numeric(0)?).map(Datum::Numeric));
-    of_numeric(&mut out, &["exp"], |a| decimal::exp(a.numeric(0)?).map(Datum::Numeric));
-    of_numeric(&mut out, &["ln"], |a| decimal::ln(a.numeric(0)?).map(Datum::Numeric));
+    of_numeric(&mut out, &["sqrt", "numeric_sqrt"], |a| decimal::sqrt(a.numeric(0)?).map(Datum::Numeric));
+    of_numeric(&mut out, &["exp", "numeric_exp"], |a| decimal::exp(a.numeric(0)?).map(Datum::Numeric));
+    of_numeric(&mut out, &["ln", "numeric_ln"], |a| decimal::ln(a.numeric(0)?).map(Datum::Numeric));
     of_numeric(&mut out, &["log", "log10"], |a| decimal::log10(a.numeric(0)?).map(Datum::Numeric));
     out
 }

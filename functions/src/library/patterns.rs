@@ -16,16 +16,16 @@ use types::regexp::{Flags, Regexp};
 
 use super::text_columns::{on_arrays, texts};
 use crate::casts::kernel::on_array;
+use crate::collation::in_language;
 use crate::definition::{BuildFn, Call, ColumnFn, Definition, RowFn, build, columns, row, text};
 use crate::error::{FunctionError, Result, internal, raise};
 use crate::literals::constant;
-use crate::registry::call_collated;
+use crate::registry::{call_collated, call_hidden};
 use crate::typed_expr::TypedExpr;
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = vec![
         row("like_rows(text,text) bool", |a| like::like(a.text(0)?, a.text(1)?).map(Datum::Bool)).hidden(),
-        row("ilike_rows(text,text) bool", |a| like::ilike(a.text(0)?, a.text(1)?, a.call.letters()).map(Datum::Bool)).hidden(),
         build("@@(text,text) bool", |_, _| Err(FunctionError::Unsupported("text search".into()))),
         row("like_escape(text,text) text", |a| text(like::like_escape(a.text(0)?, a.text(1)?)?)),
         row("like_escape(bytea,bytea) bytea", |a| Ok(Datum::Bytea(like::like_escape_bytes(a.bytes(0)?, a.bytes(1)?)?.into()))),
@@ -71,23 +71,25 @@ fn like_of(mut args: Vec<TypedExpr>, negated: bool, case_insensitive: bool) -> R
     let (Some(pattern), Some(text)) = (args.pop(), args.pop()) else {
         return Err(FunctionError::Internal("LIKE has two operands".into()));
     };
-    let whole = match constant(&pattern.expr, pattern.ty) {
+    let ty = SqlType::from(Scalar::Text);
+    let is_whole = match constant(&pattern.expr, pattern.ty) {
         Some(Datum::Text(pattern)) => pattern.bytes().rev().take_while(|b| *b == b'\\').count() % 2 == 0,
         Some(Datum::Null) => true,
         _ => false,
     };
-    if whole {
-        // DataFusion's own ILIKE has other ideas of which letters are alike.
-        let ty = SqlType::from(Scalar::Text);
-        let [expr, pattern] = [text, pattern].map(|TypedExpr { expr, collation, .. }| {
-            Box::new(if case_insensitive { call_collated("lower(text) text", collation, vec![ty], ty, vec![expr]) } else { expr })
-        });
-        let like = Like { negated, expr, pattern, escape_char: None, case_insensitive: false };
+    // DataFusion's own ILIKE has other ideas of which letters are alike.
+    let [text, pattern] = [text, pattern].map(|operand| match case_insensitive {
+        true => match in_language("lower", operand.collation, std::slice::from_ref(&operand)) {
+            Some(lowered) => lowered.expr,
+            None => call_collated("lower(text) text", operand.collation, vec![ty], ty, vec![operand.expr]),
+        },
+        false => operand.expr,
+    });
+    if is_whole {
+        let like = Like { negated, expr: Box::new(text), pattern: Box::new(pattern), escape_char: None, case_insensitive: false };
         return Ok(TypedExpr::new(Expr::Like(like), Scalar::Bool));
     }
-    let key = if case_insensitive { "ilike_rows(text,text) bool" } else { "like_rows(text,text) bool" };
-    let ty: SqlType = Scalar::Text.into();
-    let matches = call_collated(key, text.collation, vec![ty, ty], Scalar::Bool.into(), vec![text.expr, pattern.expr]);
+    let matches = call_hidden("like_rows(text,text) bool", vec![ty, ty], Scalar::Bool.into(), vec![text, pattern]);
     Ok(TypedExpr::new(if negated { Expr::Not(Box::new(matches)) } else { matches }, Scalar::Bool))
 }
 

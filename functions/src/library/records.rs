@@ -43,6 +43,9 @@ pub(crate) fn definitions() -> Vec<Definition> {
         out.push(row(&format!("{ty}_populate_record(anyelement,{ty}) anyelement"), populate).nullable().stable());
         out.push(row(&format!("set_of_{ty}_populate_recordset(anyelement,{ty}) anyarray"), populate_set).nullable().stable());
     }
+    // The last argument says nothing any more.
+    out.push(row("json_populate_record(anyelement,json,bool) anyelement", populate).nullable().stable());
+    out.push(row("set_of_json_populate_recordset(anyelement,json,bool) anyarray", populate_set).nullable().stable());
     out
 }
 
@@ -251,7 +254,7 @@ fn definition_of(args: &Args<'_>) -> Result<&'static RowDefinition, ValueError> 
     match ty.element().row_definition() {
         Some(definition) => Ok(definition),
         None if ty.scalar.is_row() => Err(ValueError::Other {
-            sqlstate: SqlState::DATATYPE_MISMATCH,
+            sqlstate: SqlState::FEATURE_NOT_SUPPORTED,
             message: format!("could not determine row type for result of {name}"),
             detail: None,
             hint: Some(

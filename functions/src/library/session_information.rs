@@ -176,7 +176,7 @@ fn format_type(args: &Args<'_>) -> Result<Datum, ValueError> {
     let modifier = if args.is_null(1) { None } else { Some(args.int4(1)?) };
     if let Some(ty) = SqlType::from_oid(Oid(oid)) {
         return text(match (ty.scalar, modifier) {
-            (Scalar::Bpchar, None) => if ty.is_array { "character[]" } else { "character" }.to_owned(),
+            (_, None) => ty.plain_name(),
             (scalar, Some(modifier @ 0..)) if shows_any_modifier(scalar) => {
                 format!("{}({modifier}){}", ty.element().display_name(), if ty.is_array { "[]" } else { "" })
             }

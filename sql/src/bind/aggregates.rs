@@ -13,7 +13,7 @@ use sqlparser::ast::{DuplicateTreatment, Function, FunctionArg, FunctionArgExpr,
 use super::Binder;
 use super::environment::{Collected, Environment};
 use super::outer_references::refers_to;
-use super::query::direction;
+use super::query::{direction, sorted_by};
 use super::row_order::tells_order;
 use super::select::result_column;
 use crate::error::{BindError, Result};
@@ -134,7 +134,7 @@ impl Binder<'_> {
         let key = |item: &OrderByExpr| {
             let (descending, nulls_first) = direction(item)?;
             let value = resolve::settle_unknown(&self.cx(), self.expression(&item.expr, env)?)?;
-            Ok(SortKey { expr: resolve::sort_key_expr(&self.cx(), value)?, descending, nulls_first })
+            Ok(SortKey { expr: resolve::sort_key_expr(&self.cx(), sorted_by(value, item))?, descending, nulls_first })
         };
         items.iter().map(key).collect()
     }

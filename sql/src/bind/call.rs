@@ -102,6 +102,9 @@ impl Binder<'_> {
         if resolve::is_aggregate(&name) && !self.means_routine(&routines, &name, function, env)? {
             return self.aggregate(&name, function, env);
         }
+        if super::hypothetical::is_hypothetical(&name) && !self.given_arguments(function, env)?.positional.is_empty() {
+            return Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, format!("WITHIN GROUP is required for ordered-set aggregate {name}")));
+        }
         if resolve::is_window(&name) {
             let message = format!("window function {name} requires an OVER clause");
             return Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, message));
@@ -140,6 +143,9 @@ impl Binder<'_> {
         let args = self.in_domains_of_call(args, |types| resolve::call_signature(&self.cx(), &name, types, variadic))?;
         let value = resolve::call(&self.cx(), &name, args.clone(), variadic)
             .map_err(|error| self.in_way(&name, function, &args).unwrap_or(error.into()))?;
+        if matches!(name.as_str(), "coalesce" | "greatest" | "least") {
+            self.check_literals(&args, value.ty)?;
+        }
         if name.ends_with("_populate_record") { self.in_domain(value.clone(), &value.ty.into(), false) } else { Ok(value) }
     }
 

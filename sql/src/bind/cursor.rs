@@ -65,7 +65,7 @@ impl Binder<'_> {
                 return Ok(None);
             }
             let mut keys = Vec::new();
-            let bound = self.select_with_rows(select, query.order_by.as_ref(), None, None, "UPDATE", |scope| {
+            let bound = self.select_with_rows(select, query, None, None, "UPDATE", |scope| {
                 let rows = scope.tables.iter().filter_map(|table| table.row.as_ref());
                 let of_row = |row: &ScopeRow| {
                     keys.push(row.relation);

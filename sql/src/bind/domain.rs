@@ -20,12 +20,18 @@ use crate::error::Result;
 impl Binder<'_> {
     /// Checks what a constant has in it, as reading it does.
     pub(crate) fn check_parts(&self, value: &TypedExpr) -> Result<()> {
-        let may_have_parts = value.ty.scalar.is_made() || value.ty.is_array && value.ty.alias.is_some();
-        let Some(constant) = resolve::constant(&value.expr, value.ty).filter(|_| may_have_parts) else { return Ok(()) };
+        let Some(constant) = resolve::constant(&value.expr, value.ty).filter(|_| may_have_parts(value.ty)) else { return Ok(()) };
         match domain_conditions(value.ty, value.ty.alias_oid(), &self.settings)? {
             Some(conditions) => Ok(conditions.check_parts(&constant, &self.settings)?),
             None => Ok(()),
         }
+    }
+
+    /// The same for the literals among values that take this type from the others.
+    pub(crate) fn check_literals(&self, values: &[TypedExpr], ty: SqlType) -> Result<()> {
+        let is_literal = |value: &&TypedExpr| value.is_unknown() && !resolve::is_open_parameter(value);
+        let mut literals = values.iter().filter(|_| may_have_parts(ty)).filter(is_literal);
+        literals.try_for_each(|literal| self.check_parts(&self.cast_to(literal.clone(), ty)?))
     }
 
     /// Arguments of a call, of which those without a type are checked if they take a domain from the others.
@@ -47,13 +53,20 @@ impl Binder<'_> {
 
     /// The value, if it fulfils the conditions of the type's domain and of those in the type. What a constant has in it is looked at when it is read.
     pub(crate) fn in_domain(&self, value: TypedExpr, named: &NamedType, is_constant: bool) -> Result<TypedExpr> {
-        let Some(conditions) = domain_conditions(named.ty, named.domain_oid(), &self.settings)? else { return Ok(value) };
+        let Some(conditions) = domain_conditions(named.ty, named.domain_oid().or(named.ty.alias_oid()), &self.settings)? else {
+            return Ok(value);
+        };
         if is_constant {
             self.check_parts(&value)?;
         }
         self.calls_routines.set(self.calls_routines.get() || conditions.calls_routines());
         Ok(resolve::in_domain(value, Arc::new(conditions)))
     }
+}
+
+/// Whether there may be values of domains in those of a type.
+fn may_have_parts(ty: SqlType) -> bool {
+    ty.scalar.is_made() || ty.is_array && ty.alias.is_some()
 }
 
 /// What the domains in a type want of its values; `domain` is that of the values, or of arrays of it. `None`: nothing.

@@ -390,6 +390,9 @@ impl Binder<'_> {
             };
             return Err(self.at_place_of(column, BindError::new(SqlState::GROUPING_ERROR, message)));
         }
+        if let Some(value) = self.merged_values.borrow().get(column).filter(|_| !in_subquery) {
+            return self.over_groups(value.clone(), grouping, scope);
+        }
         let merged = scope.columns().find(|c| c.value.expr == *column).map_or("?column?", |c| c.name.as_str());
         let message = format!("column \"{merged}\" must appear in the GROUP BY clause or be used in an aggregate function");
         Err(self.at_place_of(column, BindError::new(SqlState::GROUPING_ERROR, message)))

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
-use common::types::{Scalar, SqlType};
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use common::types::SqlType;
+use datafusion::logical_expr::Expr;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{
@@ -17,6 +17,8 @@ use super::Binder;
 use super::call::function_name;
 use super::ctes::Ctes;
 use super::environment::Environment;
+use super::expression::unnested;
+use super::operators::is_star;
 use super::relation::{Output, Relation};
 use super::returning::{given_table, row_scope};
 use super::scope::{Scope, folded};
@@ -44,24 +46,18 @@ impl Binder<'_> {
         let overriding = Overriding::of(insert)?;
         self.note_inserted(insert, shape, view.as_ref(), &named);
         let types: Vec<SqlType> = info.columns.iter().map(|c| c.ty).collect();
-        let selected = insert.source.as_deref().map(selected).transpose()?.flatten();
-        let (source, rows) = match selected.as_ref().or(insert.source.as_deref()) {
+        let written = insert.source.as_deref().map(without_brackets);
+        let selected = written.map(selected).transpose()?.flatten();
+        let (source, rows) = match selected.as_ref().or(written) {
             None => {
                 let row = self.completed(&info, &[], Vec::new(), overriding)?;
                 (self.rows_plan(vec![row.clone()], &types)?, Some(vec![row]))
             }
             Some(query) => match query.body.as_ref() {
-                SetExpr::Values(values) if query.with.is_none() && query.order_by.is_none() && query.limit_clause.is_none() => {
-                    let expanded = self.without_stars(values)?;
-                    let values = expanded.as_ref().unwrap_or(values);
-                    let rows = self.insert_values(
-                        &info,
-                        &places(values.rows.first().map_or(0, |row| row.content.len()))?,
-                        values,
-                        columns,
-                        overriding,
-                        ctes,
-                    )?;
+                SetExpr::Values(values)
+                    if query.with.is_none() && query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none() =>
+                {
+                    let rows = self.insert_values(&info, places, values, columns, overriding, ctes)?;
                     let plain = !rows.iter().flatten().any(super::needs_plan);
                     (self.rows_plan(rows.clone(), &types)?, plain.then_some(rows))
                 }
@@ -77,7 +73,7 @@ impl Binder<'_> {
         let alias = insert.table_alias.as_ref().map(|a| folded(&a.alias));
         let shown = alias.unwrap_or_else(|| shape.name.clone());
         let mut scope = row_scope("t", &shown, shape);
-        scope.tables[0].row_type = (shape.kind == RelationKind::Table).then(|| self.row_type(shape));
+        scope.tables[0].row_type = Some(view.as_ref().map_or_else(|| self.row_type(shape), |view| view.row_type));
         let given = if info.is_divided { given_table(&mut scope) } else { Vec::new() };
         let mut on_conflict = self.on_conflict(insert.on.as_ref(), shape, &scope, ctes)?;
         let mut returning = self.returning(insert.returning.as_deref(), &scope, &given, ctes)?;
@@ -87,7 +83,7 @@ impl Binder<'_> {
         let source = checked.unwrap_or(source);
         let mut view_checks = Vec::new();
         if let Some(view) = &view {
-            on_conflict = on_conflict.map(|conflict| view.conflict(conflict)).transpose()?;
+            on_conflict = on_conflict.map(|conflict| view.conflict(self, conflict)).transpose()?;
             returning = returning.map(|returning| view.returning(returning)).transpose()?;
             view_checks.clone_from(&view.checks);
         }
@@ -108,7 +104,9 @@ impl Binder<'_> {
     fn note_inserted(&self, insert: &Insert, shape: &RelationInfo, view: Option<&ViewTarget>, named: &[Place]) {
         let width = match insert.source.as_ref().map(|query| query.body.as_ref()) {
             None => 0,
-            Some(SetExpr::Values(values)) => values.rows.first().map_or(0, |row| row.content.len()),
+            Some(SetExpr::Values(values)) if !values.rows.iter().flat_map(|row| &row.content).any(is_star) => {
+                values.rows.first().map_or(0, |row| row.content.len())
+            }
             Some(_) => named.len(),
         };
         let places: Vec<usize> = named.iter().take(width).map(|place| place.at).collect();
@@ -207,8 +205,9 @@ impl Binder<'_> {
                 let tree = crate::parse::parse_expression(text)?;
                 let scope = Scope::default();
                 let env = Environment::new(&scope, None, None, "DEFAULT expressions");
-                let bound = self.in_definition(|| self.expression(&tree, &env))?;
-                Ok(resolve::assignment_cast(&self.cx(), bound, column.ty, &column.name)?.expr)
+                self.in_definition(
+                    || Ok(resolve::assignment_cast(&self.cx(), self.expression(&tree, &env)?, column.ty, &column.name)?.expr),
+                )
             }
         }
     }
@@ -265,7 +264,7 @@ impl Binder<'_> {
     fn insert_values(
         &self,
         info: &RelationInfo,
-        places: &[Place],
+        places: impl Fn(usize) -> Result<Vec<Place>>,
         values: &Values,
         named: &[ObjectName],
         overriding: Option<Overriding>,
@@ -273,22 +272,33 @@ impl Binder<'_> {
     ) -> Result<Vec<Vec<Expr>>> {
         let scope = Scope::default();
         let env = Environment::new(&scope, None, ctes, "VALUES");
-        let width = values.rows.first().map_or(0, |row| row.content.len());
-        let mut rows = Vec::with_capacity(values.rows.len());
-        for row in &values.rows {
-            if row.content.len() != width {
+        let given = values.rows.iter().map(|row| self.given_row(&row.content, &env)).collect::<Result<Vec<_>>>()?;
+        let width = given.first().map_or(0, Vec::len);
+        let places = places(width)?;
+        let mut rows = Vec::with_capacity(given.len());
+        for (row, given) in values.rows.iter().zip(given) {
+            if given.len() != width {
                 return Err(self.of_other_length(row));
             }
-            if let Err(error) = self.check_columns(row.content.len(), places.len(), named) {
+            if let Err(error) = self.check_columns(width, places.len(), named) {
                 return Err(row.content.get(places.len()).into_iter().fold(error, |error, tree| self.at_beginning(tree, error)));
             }
-            let mut given = Vec::with_capacity(row.content.len());
-            for tree in &row.content {
-                given.push(if is_default(tree) { None } else { Some(Given { value: self.expression(tree, &env)?, tree: Some(tree) }) });
-            }
-            rows.push(self.completed(info, places, given, overriding)?);
+            rows.push(self.completed(info, &places, given, overriding)?);
         }
         Ok(rows)
+    }
+
+    /// A row of VALUES that is inserted; `None` stands for DEFAULT.
+    pub(crate) fn given_row<'t>(&self, row: &'t [Tree], env: &Environment<'_>) -> Result<Vec<Option<Given<'t>>>> {
+        let mut given = Vec::with_capacity(row.len());
+        for tree in row {
+            if is_star(tree) {
+                given.extend(self.entries(std::slice::from_ref(tree), env)?.into_iter().map(|value| Some(Given { value, tree: None })));
+            } else {
+                given.push(if is_default(tree) { None } else { Some(Given { value: self.expression(tree, env)?, tree: Some(tree) }) });
+            }
+        }
+        Ok(given)
     }
 
     /// [`check_width`] for columns that the statement names.
@@ -352,30 +362,29 @@ impl Binder<'_> {
                 let assignments = self.assignments(info, &update.assignments, &env)?;
                 self.note_use(info.oid, AccessKind::Update, assignments.iter().map(|(at, _)| info.columns[*at].attnum));
                 let filter = update.selection.as_ref().map(|tree| self.condition(tree, &env, "WHERE")).transpose()?;
-                let plan = self.conflict_plan(info, &assignments, filter.as_ref())?.map(Box::new);
-                ConflictAction::Update { assignments, filter, plan }
+                self.conflict_update(info, assignments, filter)?
             }
         };
         Ok(Some(OnConflict { arbiter, action }))
     }
 
-    /// The plan of an update's values, where they hold subqueries.
-    pub(crate) fn conflict_plan(
+    /// DO UPDATE; with a plan where its parts hold subqueries, or calls that do more than compute. That gives the new values, or no row.
+    pub(crate) fn conflict_update(
         &self,
         info: &RelationInfo,
-        assignments: &[(usize, Expr)],
-        filter: Option<&Expr>,
-    ) -> Result<Option<LogicalPlan>> {
-        if !assignments.iter().map(|(_, value)| value).chain(filter).any(super::needs_plan) {
-            return Ok(None);
+        assignments: Vec<(usize, Expr)>,
+        filter: Option<Expr>,
+    ) -> Result<ConflictAction> {
+        if !assignments.iter().map(|(_, value)| value).chain(&filter).any(|part| super::needs_plan(part) || part.is_volatile()) {
+            return Ok(ConflictAction::Update { assignments, filter, plan: None });
         }
         let types: Vec<SqlType> = info.columns.iter().map(|c| c.ty).collect();
         let rows = self.written_rows(&[("t", &types), ("excluded", &types)])?;
-        let output = |expr: &Expr, ty: SqlType| Output { name: String::new(), value: TypedExpr::new(expr.clone(), ty), origin: None };
-        let mut outputs: Vec<Output> = assignments.iter().map(|(at, value)| output(value, types[*at])).collect();
-        let holds = filter.map_or_else(|| datafusion::logical_expr::lit(true), Expr::clone);
-        outputs.push(output(&holds, Scalar::Bool.into()));
-        Ok(Some(self.project(rows, outputs)?.plan))
+        let rows = filter.iter().cloned().try_fold(rows, super::relation::filter)?;
+        let output =
+            |(at, value): &(usize, Expr)| Output { name: String::new(), value: TypedExpr::new(value.clone(), types[*at]), origin: None };
+        let plan = self.project(rows, assignments.iter().map(output).collect())?.plan;
+        Ok(ConflictAction::Update { assignments, filter, plan: Some(Box::new(plan)) })
     }
 
     /// SET lists: (place of the column, its new value).
@@ -400,7 +409,7 @@ impl Binder<'_> {
                         self.assign_one(info, name, tree, env, &mut assigned)?;
                     }
                 }
-                (AssignmentTarget::Tuple(names), Tree::Subquery(query)) => {
+                (AssignmentTarget::Tuple(names), tree) if let Tree::Subquery(query) = unnested(tree) => {
                     let values = self.assigned_subquery(query, names.len(), env)?;
                     self.assign_values(info, names, values, env, &mut assigned)?;
                 }
@@ -513,6 +522,15 @@ fn makes_rows(values: &Values) -> bool {
     row.content.iter().any(is_set) && !row.content.iter().any(is_default)
 }
 
+/// A query that has nothing but brackets around it.
+fn without_brackets(query: &sqlparser::ast::Query) -> &sqlparser::ast::Query {
+    let is_bare = query.with.is_none() && query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none();
+    match query.body.as_ref() {
+        SetExpr::Query(inner) if is_bare && query.locks.is_empty() => without_brackets(inner),
+        _ => query,
+    }
+}
+
 /// `VALUES (a, b)` as `SELECT a, b`, where it gives several rows.
 fn selected(query: &sqlparser::ast::Query) -> Result<Option<sqlparser::ast::Query>> {
     let SetExpr::Values(values) = query.body.as_ref() else { return Ok(None) };
@@ -603,7 +621,7 @@ fn refuse_generated(column: &ColumnInfo, message: impl Fn(&str) -> String) -> Re
 }
 
 pub(crate) fn is_default(tree: &Tree) -> bool {
-    matches!(tree, Tree::Identifier(ident) if ident.quote_style.is_none() && ident.value.eq_ignore_ascii_case("default"))
+    matches!(unnested(tree), Tree::Identifier(ident) if ident.quote_style.is_none() && ident.value.eq_ignore_ascii_case("default"))
 }
 
 pub(crate) fn check_width(values: usize, columns: usize, named: bool) -> Result<()> {

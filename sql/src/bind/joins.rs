@@ -138,12 +138,14 @@ impl Binder<'_> {
             let (l, r) = (side(&left.scope, "left")?, side(&right.scope, "right")?);
             self.note_read(&l);
             self.note_read(&r);
+            let ty = resolve::common_type(&cx, &[l.value.clone(), r.value.clone()], "JOIN/USING")?;
             let equal = self.operator("=", l.value.clone(), r.value.clone())?.expr;
             on = if on == lit(true) { equal } else { on.and(equal) };
-            let ty = resolve::common_type(&cx, &[l.value.clone(), r.value.clone()], "JOIN/USING")?;
             let value = match kind {
                 JoinType::Right => r.value.clone(),
                 JoinType::Full => resolve::call(&cx, "coalesce", vec![l.value.clone(), r.value.clone()], false)?,
+                // Equal values may look different: the side that has the type already shows.
+                JoinType::Inner if l.value.ty != ty && r.value.ty == ty => r.value.clone(),
                 _ => l.value.clone(),
             };
             let value = resolve::cast(&cx, value, ty, functions::context::CastContext::Implicit)?;
@@ -163,7 +165,8 @@ impl Binder<'_> {
         let mut columns = Vec::with_capacity(merged.len());
         for (name, mut value) in merged {
             if !matches!(value.expr, Expr::Column(_)) {
-                let (extended, column) = self.extend(plan, value)?;
+                let (extended, column) = self.extend(plan, value.clone())?;
+                self.merged_values.borrow_mut().insert(column.expr.clone(), value.expr);
                 plan = extended;
                 value = column;
             }

@@ -1,5 +1,6 @@
 //! LIMIT, OFFSET and FETCH FIRST.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use common::error::Report;
@@ -13,6 +14,8 @@ use sqlparser::ast::{Expr as Tree, LimitClause, Query, Value};
 
 use super::Binder;
 use super::environment::Environment;
+use super::expression::unnested;
+use super::outer_references::refers_to;
 use super::query::sorted;
 use super::relation::Relation;
 use super::subquery::at_sort;
@@ -21,40 +24,40 @@ use crate::error::{BindError, Result};
 impl Binder<'_> {
     /// LIMIT, OFFSET, FETCH FIRST.
     pub(super) fn limit(&self, relation: Relation, query: &Query, env: &Environment<'_>) -> Result<Relation> {
-        let (mut limit, mut offset) = match &query.limit_clause {
-            None => (None, None),
-            Some(LimitClause::LimitOffset { limit, offset, .. }) => (limit.as_ref(), offset.as_ref().map(|o| &o.value)),
-            Some(LimitClause::OffsetCommaLimit { .. }) => {
-                let report = Report::new(SqlState::SYNTAX_ERROR, "LIMIT #,# syntax is not supported");
-                return Err(report.with_hint("Use separate LIMIT and OFFSET clauses.").into());
-            }
-        };
+        if matches!(query.limit_clause, Some(LimitClause::OffsetCommaLimit { .. })) {
+            let report = Report::new(SqlState::SYNTAX_ERROR, "LIMIT #,# syntax is not supported");
+            return Err(report.with_hint("Use separate LIMIT and OFFSET clauses.").into());
+        }
+        let [offset, limit] = counts(query)?;
         let with_ties = query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties);
-        let fetched = query.fetch.as_ref().map(crate::fetch_syntax::quantity).transpose()?;
-        if let Some(quantity) = &fetched {
-            limit = Some(quantity.as_ref());
-        }
-        if matches!(limit, Some(Tree::Value(v)) if v.value == Value::Null) {
-            if with_ties {
-                let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
-                return Err(BindError::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, message));
-            }
-            limit = None;
-        }
-        if matches!(offset, Some(Tree::Value(v)) if v.value == Value::Null) {
-            offset = None;
+        if with_ties && limit.is_none() {
+            let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
+            return Err(BindError::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, message));
         }
         if limit.is_none() && offset.is_none() {
             return Ok(relation);
         }
-        let skip = offset.map(|tree| self.row_count(tree, env, "OFFSET")).transpose()?;
-        let fetch = limit.map(|tree| self.row_count(tree, env, "LIMIT")).transpose()?;
+        let skip = offset.map(|tree| self.row_count(&tree, env, "OFFSET")).transpose()?;
+        let fetch = limit.map(|tree| self.row_count(&tree, env, "LIMIT")).transpose()?;
         let is_computed = |count: &Option<Expr>| count.as_ref().is_some_and(|e| super::needs_plan(e) || e.contains_outer());
         if with_ties || is_computed(&fetch) || is_computed(&skip) {
             return self.limit_by_number(relation, fetch, skip, with_ties);
         }
         let plan = LogicalPlan::Limit(Limit { skip: skip.map(Box::new), fetch: fetch.map(Box::new), input: Arc::new(relation.plan) });
         Ok(Relation { plan, columns: relation.columns })
+    }
+
+    /// OFFSET and LIMIT see the columns of their own SELECT, which is `env`'s, and may not name them.
+    pub(super) fn refuse_own_columns(&self, query: &Query, env: &Environment<'_>) -> Result<()> {
+        for (tree, clause) in counts(query)?.into_iter().zip(["OFFSET", "LIMIT"]) {
+            let Some(tree) = tree.filter(|tree| !matches!(tree.as_ref(), Tree::Value(_))) else { continue };
+            let count = self.expression(&tree, &env.inside(clause, false, false))?.expr;
+            if count.any_column_refs() || refers_to(&count, |column| env.has_column(column)) {
+                let message = format!("argument of {clause} must not contain variables");
+                return Err(self.at_beginning(&tree, BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message)));
+            }
+        }
+        Ok(())
     }
 
     /// A limit that is no plain number of rows: each row's number, or its rank among its equals, decides.
@@ -108,4 +111,15 @@ impl Binder<'_> {
         }
         Ok(cast.expr)
     }
+}
+
+/// How many rows a query skips, and how many it gives; NULL says nothing.
+fn counts(query: &Query) -> Result<[Option<Cow<'_, Tree>>; 2]> {
+    let (limit, offset) = match &query.limit_clause {
+        Some(LimitClause::LimitOffset { limit, offset, .. }) => (limit.as_ref(), offset.as_ref().map(|offset| &offset.value)),
+        Some(LimitClause::OffsetCommaLimit { .. }) | None => (None, None),
+    };
+    let limit = query.fetch.as_ref().map(crate::fetch_syntax::quantity).transpose()?.or(limit.map(Cow::Borrowed));
+    let is_null = |tree: &Tree| matches!(unnested(tree), Tree::Value(written) if written.value == Value::Null);
+    Ok([offset.map(Cow::Borrowed), limit].map(|count| count.filter(|tree| !is_null(tree))))
 }

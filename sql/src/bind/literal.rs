@@ -78,8 +78,7 @@ impl Binder<'_> {
 
 /// A number: the smallest of integer, bigint and numeric that holds it. `negative`: a sign stood before it.
 pub(crate) fn number(digits: &str, negative: bool) -> Result<TypedExpr> {
-    let digits = digits.replace('_', "");
-    let signed = if negative { format!("-{digits}") } else { digits.clone() };
+    let signed = if negative { format!("-{digits}") } else { digits.to_owned() };
     if let Ok(value) = signed.parse::<i32>() {
         return Ok(resolve::literal(&Datum::Int4(value), Scalar::Int4.into()));
     }

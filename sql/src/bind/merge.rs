@@ -17,7 +17,7 @@ use super::Binder;
 use super::ctes::Ctes;
 use super::environment::Environment;
 use super::from_clause::Source;
-use super::insert::{Given, check_width, is_default};
+use super::insert::check_width;
 use super::relation::Output;
 use super::scope::Scope;
 use crate::accesses::AccessKind;
@@ -52,6 +52,10 @@ impl Binder<'_> {
         let old = own.columns.clone();
         let target = Source { plan, scope: Scope { tables: vec![own] } };
         let source = self.sources(&[TableWithJoins { relation: merge.source.clone(), joins: Vec::new() }], None, ctes)?;
+        if let Some(own) = target.scope.tables.iter().find(|own| source.scope.tables.iter().any(|item| item.name == own.name)) {
+            let error = BindError::new(SqlState::DUPLICATE_ALIAS, format!("name \"{}\" specified more than once", own.name));
+            return Err(error.with_detail("The name is used both as MERGE target table and data source."));
+        }
         let source_scope = source.scope.clone();
         let inserts = merge.clauses.iter().any(|clause| clause.clause_kind != MergeClauseKind::Matched);
         let kind = if inserts { JoinType::Left } else { JoinType::Inner };
@@ -128,11 +132,8 @@ impl Binder<'_> {
                 let places = self.insert_columns(info, columns)?;
                 self.note_use(info.oid, AccessKind::Insert, places.iter().map(|place| info.columns[place.at].attnum));
                 let row = rows.rows.first().map(|row| row.content.as_slice()).unwrap_or_default();
-                check_width(row.len(), places.len(), !columns.is_empty())?;
-                let mut given = Vec::with_capacity(row.len());
-                for tree in row {
-                    given.push(if is_default(tree) { None } else { Some(Given { value: self.expression(tree, &env)?, tree: Some(tree) }) });
-                }
+                let given = self.given_row(row, &env)?;
+                check_width(given.len(), places.len(), !columns.is_empty())?;
                 (MergeAction::Insert, Some(self.completed(info, &places, given, overriding)?))
             }
         };

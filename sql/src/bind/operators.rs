@@ -167,9 +167,11 @@ impl Binder<'_> {
     }
 
     fn overlaps(&self, left: &Tree, right: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
-        let (Some(left), Some(right)) = (row(left), row(right)) else {
-            return Err(BindError::new(SqlState::SYNTAX_ERROR, "wrong number of parameters on left side of OVERLAPS expression"));
+        let pair = |tree, side: &str| {
+            let message = format!("wrong number of parameters on {side} side of OVERLAPS expression");
+            row(tree).filter(|ends| ends.len() == 2).ok_or_else(|| BindError::new(SqlState::SYNTAX_ERROR, message))
         };
+        let (left, right) = (pair(left, "left")?, pair(right, "right")?);
         let mut args = self.all(&left, env)?;
         args.extend(self.all(&right, env)?);
         self.call_of_grammar("overlaps", args)
@@ -383,8 +385,9 @@ fn is_null(tree: &Tree) -> bool {
     matches!(unnested(tree), Tree::Value(value) if value.value == Value::Null)
 }
 
-fn is_star(tree: &Tree) -> bool {
-    matches!(tree, Tree::QualifiedWildcard(..))
+/// `t.*`, `(row).*`.
+pub(crate) fn is_star(tree: &Tree) -> bool {
+    matches!(tree, Tree::QualifiedWildcard(..)) || super::rows::starred(tree).is_some()
 }
 
 /// Whether it is a row expression with `t.*` in it.

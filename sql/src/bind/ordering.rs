@@ -1,7 +1,7 @@
 //! The end of a SELECT: its projection, DISTINCT and ORDER BY.
 
 use common::sqlstate::SqlState;
-use datafusion::logical_expr::{Expr, LogicalPlan, SortExpr};
+use datafusion::logical_expr::{Expr, LogicalPlan, SortExpr, lit};
 use functions::collation::Derivation;
 use functions::resolve::{self, SortKey};
 use functions::typed_expr::TypedExpr;
@@ -61,13 +61,7 @@ impl Binder<'_> {
             };
             order.push((at, descending, nulls_first));
         }
-        let mut on = Vec::with_capacity(parts.distinct_on.len());
-        for value in parts.distinct_on {
-            on.push(outputs.iter().position(|o| o.value.expr == value.expr).unwrap_or_else(|| {
-                outputs.push(Output { name: String::new(), value, origin: None });
-                outputs.len() - 1
-            }));
-        }
+        let on: Vec<usize> = parts.distinct_on.into_iter().map(|value| place_among(value, &mut outputs)).collect();
         refuse_conflicts(&outputs, order.iter().map(|(at, ..)| *at).chain(on.iter().copied()))?;
         // Volatile functions are called for the rows in their order, and not for those beyond a limit.
         let is_late = |at: usize| outputs[at].value.expr.is_volatile() && order.iter().all(|(key, ..)| *key != at);
@@ -129,7 +123,8 @@ impl Binder<'_> {
         let relation = match distinct {
             Some(DistinctTree::Distinct) => self.distinct(relation)?,
             Some(DistinctTree::On(trees)) if !trees.is_empty() => {
-                self.distinct_on(relation, on, order).map_err(|error| self.at_beginning(&trees[0], error))?
+                let firsts = self.distinct_on(relation.plan, &relation.columns, on, order);
+                self.project(firsts.map_err(|error| self.at_beginning(&trees[0], error))?, relation.columns)?
             }
             _ => relation,
         };
@@ -137,7 +132,7 @@ impl Binder<'_> {
     }
 
     /// The first row, in the order of ORDER BY, of each set of rows with equal ON values.
-    fn distinct_on(&self, relation: Relation, on: &[usize], order: &[OrderPlace]) -> Result<Relation> {
+    fn distinct_on(&self, plan: LogicalPlan, columns: &[Output], on: &[usize], order: &[OrderPlace]) -> Result<LogicalPlan> {
         let leading = order.iter().take_while(|(at, ..)| on.contains(at)).count();
         if leading < order.len() && !on.iter().all(|key| order[..leading].iter().any(|(at, ..)| at == key)) {
             let message = "SELECT DISTINCT ON expressions must match initial ORDER BY expressions";
@@ -145,15 +140,29 @@ impl Binder<'_> {
         }
         let mut partition_by = Vec::with_capacity(on.len());
         for &at in on {
-            partition_by.push(resolve::group_key_expr(&self.cx(), relation.columns[at].value.clone())?.expr);
+            partition_by.push(resolve::group_key_expr(&self.cx(), columns[at].value.clone())?.expr);
         }
-        let number = self.row_number(partition_by, self.order_keys(&relation.columns, order)?)?;
-        let mut numbered = self.with_window(relation, number)?;
-        let Some(number) = numbered.columns.pop() else { return Ok(numbered) };
-        let one = resolve::literal(&common::datum::Datum::Int8(1), common::types::Scalar::Int8.into());
-        let first = resolve::binary_operator(&self.cx(), "=", number.value, one)?;
-        self.project(filter(numbered.plan, first.expr)?, numbered.columns)
+        let (plan, number) = self.with_number(plan, self.row_number(partition_by, self.order_keys(columns, order)?)?)?;
+        filter(plan, number.expr.eq(lit(1_i64)))
     }
+
+    /// Carries out DISTINCT ON before the select list is computed.
+    pub(super) fn first_of_each(&self, plan: LogicalPlan, parts: &mut Expressions) -> Result<LogicalPlan> {
+        let mut keys = Vec::new();
+        let mut place = |value: &TypedExpr| Ok(place_among(resolve::settle_unknown(&self.cx(), value.clone())?, &mut keys));
+        let order = parts.order.iter().map(|(item, descending, nulls)| Ok((place(item.value(&parts.outputs))?, *descending, *nulls)));
+        let order = order.collect::<Result<Vec<_>>>()?;
+        let on = std::mem::take(&mut parts.distinct_on).iter().map(place).collect::<Result<Vec<_>>>()?;
+        self.distinct_on(plan, &keys, &on, &order)
+    }
+}
+
+/// The place of a value among outputs, to which it is added if it is new.
+fn place_among(value: TypedExpr, outputs: &mut Vec<Output>) -> usize {
+    outputs.iter().position(|output| output.value.expr == value.expr).unwrap_or_else(|| {
+        outputs.push(Output { name: String::new(), value, origin: None });
+        outputs.len() - 1
+    })
 }
 
 /// What rows are sorted or told apart by has one collation.

@@ -32,8 +32,16 @@ use crate::given_rows::GivenRows;
 impl Binder<'_> {
     /// A query as a statement; its body may be a change.
     pub(crate) fn query_statement(&self, query: &Query) -> Result<BoundStatement> {
+        if let (None, SetExpr::Query(inner)) = (&query.with, query.body.as_ref())
+            && has_several_plans(inner)
+        {
+            return self.query_statement(&super::query::with_clauses_behind(inner, query)?);
+        }
         let own;
         let ctes = match &query.with {
+            Some(with) if with.recursive && matches!(query.body.as_ref(), SetExpr::Merge(_)) => {
+                return Err(BindError::new(SqlState::SYNTAX_ERROR, "WITH RECURSIVE is not supported for MERGE statement"));
+            }
             Some(with) => {
                 own = self.statement_ctes(with, query)?;
                 Some(&own)
@@ -109,7 +117,7 @@ impl Binder<'_> {
         let mut ctes = Ctes { outer: None, around: None, queries: Vec::with_capacity(with.cte_tables.len()) };
         for (at, tree) in in_order_of_need(with).into_iter().enumerate() {
             let body = if is_change(tree) {
-                self.change_part(tree, &ctes)?
+                self.change_part(tree, &ctes, reads(whole, &folded(&tree.alias.name)) == 0)?
             } else {
                 let relation = self.cte_relation(&all.queries[at], &ctes)?;
                 let is_once = has_several_plans(whole) && is_volatile_plan(&relation.plan) && reads_again(whole, &folded(&tree.alias.name));
@@ -125,7 +133,7 @@ impl Binder<'_> {
         Ok(ctes)
     }
 
-    fn change_part<'t>(&self, tree: &'t CteTree, seen: &Ctes<'t>) -> Result<CteBody<'t>> {
+    fn change_part<'t>(&self, tree: &'t CteTree, seen: &Ctes<'t>, is_unread: bool) -> Result<CteBody<'t>> {
         let (SetExpr::Insert(statement) | SetExpr::Update(statement) | SetExpr::Delete(statement) | SetExpr::Merge(statement)) =
             tree.query.body.as_ref()
         else {
@@ -153,7 +161,7 @@ impl Binder<'_> {
         let null = |ty: SqlType| resolve::literal(&common::datum::Datum::Null, ty);
         let outputs = columns.map(|columns| columns.into_iter().map(|c| Output { name: c.name, value: null(c.ty), origin: c.origin }));
         let outputs: Option<Vec<Output>> = outputs.map(Iterator::collect);
-        self.parts.borrow_mut().push(BoundPart { rows: rows.clone(), types, statement });
+        self.parts.borrow_mut().push(BoundPart { rows: rows.clone(), types, statement, is_unread });
         Ok(match outputs {
             Some(columns) => CteBody::Part { rows, columns },
             None => CteBody::Silent,
@@ -166,7 +174,7 @@ impl Binder<'_> {
         let types = columns.iter().map(|c| c.ty).collect();
         let statement = BoundStatement::Query { query: BoundQuery { plan: relation.plan, columns }, simple: None };
         let rows = self.unique("part");
-        self.parts.borrow_mut().push(BoundPart { rows: rows.clone(), types, statement });
+        self.parts.borrow_mut().push(BoundPart { rows: rows.clone(), types, statement, is_unread: false });
         Ok(CteBody::Part { rows, columns: relation.columns })
     }
 
@@ -203,7 +211,7 @@ fn has_several_plans(query: &Query) -> bool {
 }
 
 /// A WITH query that changes rows.
-pub(crate) fn is_change(cte: &CteTree) -> bool {
+pub fn is_change(cte: &CteTree) -> bool {
     changes(&cte.query.body)
 }
 

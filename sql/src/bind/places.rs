@@ -91,6 +91,10 @@ impl Binder<'_> {
     /// An expression as the condition of a clause.
     pub(crate) fn condition(&self, tree: &Tree, env: &Environment<'_>, clause: &str) -> Result<Expr> {
         let bound = self.expression(tree, env)?;
+        if clause != "CASE/WHEN" && super::select::has_set(&bound.expr) {
+            let message = format!("argument of {clause} must not return a set");
+            return Err(self.at_beginning(tree, BindError::new(common::sqlstate::SqlState::DATATYPE_MISMATCH, message)));
+        }
         let condition = resolve::to_boolean(&self.cx(), bound, clause);
         Ok(condition.map_err(|e| self.at_beginning(tree, e.into()))?.expr)
     }
@@ -130,14 +134,15 @@ impl Binder<'_> {
     /// The type that expressions have in common; the first that has another is the one in the way.
     pub(crate) fn common_type(&self, trees: &[&Tree], values: &[TypedExpr], what: &str) -> Result<SqlType> {
         let cx = self.cx();
-        resolve::common_type(&cx, values, what).map_err(|error| {
+        let ty = resolve::common_type(&cx, values, what).map_err(|error| {
             let fits = |count: &usize| resolve::common_type(&cx, &values[..*count], what).is_err();
             let first = (1..=values.len()).find(fits).and_then(|count| trees.get(count - 1));
             match first {
                 Some(tree) => self.at_beginning(tree, error.into()),
                 None => error.into(),
             }
-        })
+        })?;
+        self.check_literals(values, ty).map(|()| ty)
     }
 
     /// The byte where an expression begins.

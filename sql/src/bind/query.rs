@@ -12,6 +12,7 @@ use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{
     Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr, TableScanBuilder, Values, WindowFrame,
 };
+use functions::collation::Derivation;
 use functions::context::CastContext;
 use functions::resolve::{self, AggregateCall, SortKey, WindowCall};
 use functions::typed_expr::TypedExpr;
@@ -61,7 +62,7 @@ impl Binder<'_> {
             return Err(BindError::new(SqlState::SYNTAX_ERROR, "multiple LIMIT clauses not allowed"));
         }
         let relation = match query.body.as_ref() {
-            SetExpr::Select(select) => self.select(select, query.order_by.as_ref(), outer, ctes)?,
+            SetExpr::Select(select) => self.select(select, Some(query), outer, ctes)?,
             SetExpr::Values(values) => self.order_values(self.values(values, outer, ctes)?, query.order_by.as_ref(), &env)?,
             body => {
                 let relation = self.set_expression(body, outer, ctes)?;
@@ -255,6 +256,9 @@ impl Binder<'_> {
                     let message = format!("column \"{}\" does not exist", folded(ident));
                     return Err(self.error_at(ident, BindError::new(SqlState::UNDEFINED_COLUMN, message)));
                 }
+                (None, Tree::CompoundIdentifier(parts)) if parts.len() == 2 => {
+                    return Err(self.error_at(&parts[0], super::select::missing_from(&folded(&parts[0]))));
+                }
                 (None, tree) => return Err(self.at_beginning(tree, invalid_set_order())),
             };
             keys.push(self.sort_expr(column.value.clone(), item)?);
@@ -265,7 +269,7 @@ impl Binder<'_> {
     /// The key of one ORDER BY item.
     pub(crate) fn sort_expr(&self, value: TypedExpr, item: &sqlparser::ast::OrderByExpr) -> Result<SortExpr> {
         let (descending, nulls_first) = direction(item)?;
-        let key = resolve::sort_key_expr(&self.cx(), value)?;
+        let key = resolve::sort_key_expr(&self.cx(), sorted_by(value, item))?;
         Ok(SortExpr { expr: key.expr, asc: !descending, nulls_first })
     }
 
@@ -343,6 +347,7 @@ impl Binder<'_> {
         for (at, (first, next)) in start.columns.iter().zip(&step.columns).enumerate() {
             let common = resolve::common_type(&cx, &[first.value.clone(), next.value.clone()], "UNION");
             let common = common.map_err(|error| self.at_column(right, at, error.into()))?;
+            refuse_other_collation(&cte.name, at, &first.value, &next.value).map_err(|error| self.at_column(left, at, error))?;
             let (ty, next) = (first.value.ty, next.value.ty);
             let (common, is_limited) = (common.without_typmod(), ty != ty.without_typmod());
             if common != ty.without_typmod() || is_limited && next != ty {
@@ -369,6 +374,17 @@ impl Binder<'_> {
     }
 }
 
+/// A column of a recursive query has the collation that its first term gives it.
+fn refuse_other_collation(query: &str, at: usize, first: &TypedExpr, next: &TypedExpr) -> Result<()> {
+    let (None, Some(overall)) = (first.collation.collation(), next.collation.collation()) else { return Ok(()) };
+    let (place, overall) = (at + 1, &overall.definition().name);
+    let message = format!(
+        "recursive query \"{query}\" column {place} has collation \"default\" in non-recursive term but collation \"{overall}\" overall"
+    );
+    let hint = "Use the COLLATE clause to set the collation of the non-recursive term.";
+    Err(Report::new(SqlState::COLLATION_MISMATCH, message).with_hint(hint).into())
+}
+
 /// A sort on a plan, unless there is nothing to sort by.
 pub(crate) fn sorted(plan: LogicalPlan, keys: Vec<SortExpr>) -> LogicalPlan {
     if keys.is_empty() { plan } else { LogicalPlan::Sort(Sort { expr: keys, input: Arc::new(plan), fetch: None }) }
@@ -389,6 +405,12 @@ pub(crate) fn direction(item: &sqlparser::ast::OrderByExpr) -> Result<(bool, boo
         },
     };
     Ok((descending, item.options.nulls_first.unwrap_or(descending)))
+}
+
+/// A value as an item sorts it: `USING ~<~` and `~>~` go by code points.
+pub(crate) fn sorted_by(value: TypedExpr, item: &sqlparser::ast::OrderByExpr) -> TypedExpr {
+    let is_pattern_order = matches!(&item.options.sort, Some(sqlparser::ast::OrderBySort::Using(by)) if by.to_string().ends_with('~'));
+    if is_pattern_order { TypedExpr { collation: Derivation::Default, ..value } } else { value }
 }
 
 /// The items of an ORDER BY.

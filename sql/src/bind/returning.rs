@@ -1,6 +1,7 @@
 //! RETURNING: expressions over the rows that a change wrote, which the executor gives as `t.<i>` and `from.<i>`.
 
 use common::datum::Datum;
+use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
@@ -14,7 +15,7 @@ use super::environment::Environment;
 use super::relation::Output;
 use super::scope::{Scope, ScopeColumn, ScopeTable};
 use crate::bound::{BoundReturning, OutputColumn, WRITTEN_ROWS};
-use crate::error::Result;
+use crate::error::{BindError, Result};
 use crate::schema::{RelationInfo, RelationKind, TABLE_OID};
 
 /// The columns of a table as `<qualifier>.<i>`, under a name of SQL.
@@ -69,6 +70,9 @@ impl Binder<'_> {
         let Some(items) = items else { return Ok(None) };
         let env = Environment::new(scope, None, ctes, "RETURNING");
         let outputs = self.select_list(items, &env)?;
+        if outputs.is_empty() {
+            return Err(BindError::new(SqlState::SYNTAX_ERROR, "RETURNING must have at least one column"));
+        }
         let from_types: Vec<SqlType> = from.iter().flat_map(|t| t.columns.iter().chain(&t.system)).map(|c| c.value.ty).collect();
         let mut expressions = Vec::with_capacity(outputs.len());
         let mut columns = Vec::with_capacity(outputs.len());

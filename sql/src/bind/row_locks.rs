@@ -104,7 +104,7 @@ impl Binder<'_> {
             clauses.iter().flat_map(|clause| &clause.tables).map(folded).collect()
         };
         let names = self.locked_names.replace(names);
-        let bound = self.select_with_rows(select, query.order_by.as_ref(), outer, ctes, first, |scope| {
+        let bound = self.select_with_rows(select, query, outer, ctes, first, |scope| {
             let rows = self.lock_targets(scope, select, &clauses, &mut locks)?;
             // What a cursor keeps of each, and then all that tells which row it is.
             let of_cursor = |row: &[Output]| [row[0].clone(), row[2].clone()];

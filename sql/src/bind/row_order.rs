@@ -14,7 +14,7 @@ use sqlparser::ast::{Expr as Tree, Ident, Query, Select, Visit, Visitor};
 
 use super::Binder;
 use super::scope::folded;
-use super::select::{result_column, window_plan};
+use super::select::result_column;
 use crate::error::Result;
 
 /// Whether the aggregate's result tells the order of its rows.
@@ -34,10 +34,9 @@ impl Binder<'_> {
         let below = |input: &LogicalPlan| self.numbered(input);
         Ok(match plan {
             LogicalPlan::Sort(sort) => {
-                let number = self.row_number(Vec::new(), sort.expr.iter().map(key).collect())?.expr;
-                let column = result_column(&number);
-                let input = Arc::new(window_plan(LogicalPlan::clone(&sort.input), vec![number])?);
-                Some((LogicalPlan::Sort(Sort { input, ..sort.clone() }), column))
+                let number = self.row_number(Vec::new(), sort.expr.iter().map(key).collect())?;
+                let (input, number) = self.with_number(LogicalPlan::clone(&sort.input), number)?;
+                Some((LogicalPlan::Sort(Sort { input: Arc::new(input), ..sort.clone() }), result_column(&number.expr)))
             }
             LogicalPlan::Projection(projection) => match below(&projection.input)? {
                 Some((input, number)) => {

@@ -85,8 +85,7 @@ impl Binder<'_> {
         demands.extend(self.demands(info, &new, 'w', Purpose::Check("new", false))?);
         demands.extend(self.demands(info, &new, 'r', Purpose::Check("new", false))?);
         let filter = Some(demanded(given.clone().unwrap_or_else(|| lit(true)), demands));
-        let plan = self.conflict_plan(info, assignments, filter.as_ref())?.map(Box::new);
-        Ok(OnConflict { action: ConflictAction::Update { assignments: assignments.clone(), filter, plan }, ..conflict })
+        Ok(OnConflict { action: self.conflict_update(info, assignments.clone(), filter)?, ..conflict })
     }
 
     /// The condition of a clause of MERGE, with what the policies say of the row that it changes (`old`) and of the row that it makes.

@@ -9,14 +9,14 @@ use datafusion::common::Column;
 use datafusion::logical_expr::{Expr, LogicalPlan, lit, when};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{AccessExpr, Expr as Tree, FunctionArg, FunctionArgExpr, Ident, ObjectName, Values};
+use sqlparser::ast::{AccessExpr, Expr as Tree, FunctionArg, FunctionArgExpr, Ident, ObjectName};
 
 use super::Binder;
 use super::environment::Environment;
 use super::from_clause::Source;
 use super::outer_references::{as_subquery, outer_reference};
 use super::relation::with_column;
-use super::scope::{ScopeColumn, folded};
+use super::scope::ScopeColumn;
 use crate::error::{BindError, Result};
 use crate::rewrites::ROW_STAR;
 use crate::schema::ColumnInfo;
@@ -126,7 +126,18 @@ impl Binder<'_> {
         let table = parts.last().map_or("", String::as_str);
         match self.item_row(table, env, may_miss)? {
             Some(row) => Ok(row),
-            None => self.or_variable(None, &parts)?.ok_or_else(|| super::select::missing_from(table)),
+            None => self.starred_value(&parts, env)?.ok_or_else(|| super::select::missing_from(table)),
+        }
+    }
+
+    /// What stands before `.*` if it is no FROM item: `(c).*` of a column is parsed as `c.*` is; or a variable.
+    pub(super) fn starred_value(&self, name: &[String], env: &Environment<'_>) -> Result<Option<TypedExpr>> {
+        let mut levels = std::iter::successors(Some(env), |level| level.outer);
+        match name {
+            [column] if levels.any(|level| level.scope.star().any(|found| found.name == *column)) => {
+                self.expression(&Tree::Identifier(Ident::with_quote('"', column)), env).map(Some)
+            }
+            _ => self.or_variable(None, name),
         }
     }
 
@@ -230,46 +241,6 @@ pub(crate) fn fields(row: &TypedExpr) -> Result<Vec<(String, TypedExpr)>> {
         };
         BindError::new(SqlState::WRONG_OBJECT_TYPE, message)
     })
-}
-
-impl Binder<'_> {
-    /// Rows of VALUES in which `(variable).*` stands for its columns; `None` when there is no such thing.
-    pub(crate) fn without_stars(&self, values: &Values) -> Result<Option<Values>> {
-        let starred = |tree: &Tree| match tree {
-            Tree::CompoundFieldAccess { root, access_chain } if access_chain.len() == 1 && is_star(access_chain) => match root.as_ref() {
-                Tree::Nested(inner) => {
-                    if let Tree::Identifier(ident) = inner.as_ref() {
-                        Some(ident.clone())
-                    } else {
-                        None
-                    }
-                }
-                Tree::Identifier(ident) => Some(ident.clone()),
-                _ => None,
-            },
-            _ => None,
-        };
-        if !values.rows.iter().flat_map(|row| &row.content).any(|tree| starred(tree).is_some()) {
-            return Ok(None);
-        }
-        let mut values = values.clone();
-        for row in &mut values.rows {
-            let mut content = Vec::with_capacity(row.content.len());
-            for tree in std::mem::take(&mut row.content) {
-                let Some(ident) = starred(&tree) else {
-                    content.push(tree);
-                    continue;
-                };
-                let found = self.or_variable(None, &[folded(&ident)])?.ok_or_else(|| super::select::missing_from(&ident.value))?;
-                let columns = fields(&found)?
-                    .into_iter()
-                    .map(|(name, _)| Tree::CompoundIdentifier(vec![ident.clone(), Ident::with_quote('"', name)]));
-                content.extend(columns);
-            }
-            row.content = content;
-        }
-        Ok(Some(values))
-    }
 }
 
 /// The row of `(row).*`.

@@ -6,24 +6,23 @@
 
 use std::sync::Arc;
 
+use common::error::Report;
 use common::sqlstate::SqlState;
-use common::types::SqlType;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Window};
 use functions::resolve::{self, AggregateCall};
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    Distinct as DistinctTree, Expr as Tree, Ident, ObjectName, OrderBy, Select, SelectItem, SelectItemQualifiedWildcardKind,
-};
+use sqlparser::ast::{Distinct as DistinctTree, Expr as Tree, OrderBy, Query, Select, SelectItem, SelectItemQualifiedWildcardKind};
 
 use super::Binder;
 use super::ctes::Ctes;
 use super::environment::{Collected, Environment};
 use super::expression::unnested;
 use super::grouping::Grouping;
-use super::query::{direction, order_expressions};
+use super::outer_references::outer_reference;
+use super::query::{direction, order_expressions, sorted_by};
 use super::relation::{Output, Relation, filter};
 use super::row_order::{called, tells_order};
 use super::scope::{Scope, ScopeColumn, folded};
@@ -51,42 +50,44 @@ pub(super) struct Expressions {
     exported: Vec<(Column, Expr)>,
 }
 
-/// The type of the output column that an item of ORDER BY means.
-fn type_of_item(item: &OrderItem, outputs: &[Output]) -> SqlType {
-    match item {
-        OrderItem::Output(at) => outputs[*at].value.ty,
-        OrderItem::Value(value) => value.ty,
+impl OrderItem {
+    pub(super) fn value<'a>(&'a self, outputs: &'a [Output]) -> &'a TypedExpr {
+        match self {
+            Self::Output(at) => &outputs[*at].value,
+            Self::Value(value) => value,
+        }
     }
 }
 
 impl Binder<'_> {
+    /// A SELECT with the ORDER BY of the query that it is the body of.
     pub(crate) fn select(
         &self,
         select: &Select,
-        order: Option<&OrderBy>,
+        query: Option<&Query>,
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Relation> {
-        self.select_rows(select, order, outer, ctes, None)
+        self.select_rows(select, query, outer, ctes, None)
     }
 
     /// A SELECT for a locking clause (worded `clause`): the columns that `rows` chooses stand behind its own.
     pub(crate) fn select_with_rows(
         &self,
         select: &Select,
-        order: Option<&OrderBy>,
+        query: &Query,
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
         clause: &str,
         mut rows: impl FnMut(&Scope) -> Result<Vec<Output>>,
     ) -> Result<Relation> {
-        self.select_rows(select, order, outer, ctes, Some((clause, &mut rows)))
+        self.select_rows(select, Some(query), outer, ctes, Some((clause, &mut rows)))
     }
 
     fn select_rows(
         &self,
         select: &Select,
-        order: Option<&OrderBy>,
+        query: Option<&Query>,
         outer: Option<&Environment<'_>>,
         ctes: Option<&Ctes<'_>>,
         locking: Option<(&str, RowColumns<'_>)>,
@@ -108,8 +109,9 @@ impl Binder<'_> {
         if let Some(condition) = &select.selection {
             plan = filter(plan, self.condition(condition, &Environment::new(&source.scope, outer, ctes, "WHERE").filtering(), "WHERE")?)?;
         }
-        let mut parts = self.expressions(select, outputs, order, &env)?;
+        let mut parts = self.expressions(select, outputs, query.and_then(|query| query.order_by.as_ref()), &env)?;
         let grouping = self.grouping(select, &mut parts.outputs, &env)?;
+        query.into_iter().try_for_each(|query| self.refuse_own_columns(query, &env))?;
         self.check_windows(&env)?;
         let is_grouped = grouping.is_some() || parts.having.is_some() || !collected.aggregates.borrow().is_empty();
         (parts.windows, parts.sets, parts.exported) = (collected.windows.take(), collected.sets.take(), collected.exported.take());
@@ -131,16 +133,27 @@ impl Binder<'_> {
             parts.rewrite(|value| replace_placeholders(value, WINDOW, &results))?;
         }
         plan = parts.export(plan)?;
+        let mut distinct = select.distinct.as_ref();
         if !parts.sets.is_empty() {
+            if parts.is_distinct_before_sets() {
+                (plan, distinct) = (self.first_of_each(plan, &mut parts)?, None);
+            }
             plan = self.with_sets(plan, &mut parts)?.0;
-            if !parts.order.is_empty() && select.distinct.is_none() {
+            let with_ties = query.and_then(|query| query.fetch.as_ref()).is_some_and(|fetch| fetch.with_ties);
+            if !parts.order.is_empty() && distinct.is_none() && !with_ties {
                 // The rows of one call keep their order through the sort.
-                let (number, name) = (self.row_number(Vec::new(), Vec::new())?, self.unique("n"));
-                plan = window_plan(plan, vec![number.expr.alias(&name)])?;
-                parts.order.push((OrderItem::Value(TypedExpr::new(Expr::Column(Column::from_name(name)), number.ty)), false, false));
+                let number;
+                (plan, number) = self.with_number(plan, self.row_number(Vec::new(), Vec::new())?)?;
+                parts.order.push((OrderItem::Value(number), false, false));
             }
         }
-        self.finish(plan, parts, select.distinct.as_ref(), keeps_open)
+        self.finish(plan, parts, distinct, keeps_open)
+    }
+
+    /// The plan with the result of a window function as one more column, under a name of its own.
+    pub(super) fn with_number(&self, plan: LogicalPlan, call: TypedExpr) -> Result<(LogicalPlan, TypedExpr)> {
+        let name = self.unique("n");
+        Ok((window_plan(plan, vec![call.expr.alias(&name)])?, TypedExpr::new(Expr::Column(Column::from_name(name)), call.ty)))
     }
 
     /// The groups for which HAVING holds; the expressions become ones over these.
@@ -207,22 +220,20 @@ impl Binder<'_> {
             for item in order_expressions(order)? {
                 let (descending, nulls_first) = direction(item)?;
                 let bound = self.order_item(&item.expr, "ORDER BY", &outputs, env)?;
-                let ty = type_of_item(&bound, &outputs);
-                resolve::check_order(ty).map_err(|error| self.at_beginning(&item.expr, error.into()))?;
+                let value = bound.value(&outputs);
+                resolve::check_order(value.ty).map_err(|error| self.at_beginning(&item.expr, error.into()))?;
                 if matches!((&bound, &select.distinct), (OrderItem::Value(_), Some(DistinctTree::Distinct))) {
                     let message = "for SELECT DISTINCT, ORDER BY expressions must appear in select list";
                     return Err(self.at_beginning(&item.expr, BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message)));
                 }
-                items.push((bound, descending, nulls_first));
+                let key = sorted_by(value.clone(), item);
+                items.push((if key.collation == value.collation { bound } else { OrderItem::Value(key) }, descending, nulls_first));
             }
         }
         let mut distinct_on = Vec::new();
         if let Some(DistinctTree::On(trees)) = &select.distinct {
             for tree in trees {
-                distinct_on.push(match self.order_item(tree, "DISTINCT ON", &outputs, env)? {
-                    OrderItem::Output(at) => outputs[at].value.clone(),
-                    OrderItem::Value(value) => value,
-                });
+                distinct_on.push(self.order_item(tree, "DISTINCT ON", &outputs, env)?.value(&outputs).clone());
             }
         }
         Ok(Expressions { outputs, order: items, distinct_on, having, windows: Vec::new(), sets: Vec::new(), exported: Vec::new() })
@@ -250,11 +261,15 @@ impl Binder<'_> {
                     let parts = super::from_clause::name_parts(name)?;
                     let (schema, table) = match parts.as_slice() {
                         [table] => (None, table),
-                        [.., schema, table] => (Some(schema.as_str()), table),
+                        [schema, table] | [_, schema, table] => (Some(schema.as_str()), table),
+                        [_, _, _, _, ..] => {
+                            let message = format!("improper qualified name (too many dotted names): {}.*", parts.join("."));
+                            return Err(BindError::new(SqlState::SYNTAX_ERROR, message));
+                        }
                         [] => continue,
                     };
-                    match (env.scope.table(schema, table)?, parts.len()) {
-                        (Some(found), _) => {
+                    match env.scope.table(schema, table)? {
+                        Some(found) => {
                             if let Some(ident) = name.0.first().and_then(|part| part.as_ident()) {
                                 found.columns.iter().for_each(|column| self.note_place(&column.value.expr, ident.span.start, env));
                             }
@@ -265,21 +280,17 @@ impl Binder<'_> {
                             found.columns.iter().for_each(|column| self.note_read(column));
                             outputs.extend(found.columns.iter().filter(|column| !excepted.contains(&column.name)).map(star));
                         }
-                        // `(c).*` of a column.
-                        (None, 1) if env.scope.column(table)?.is_some() => {
-                            let row = self.expression(&Tree::Identifier(Ident::with_quote('"', table)), env)?;
-                            outputs.extend(row_outputs(&row)?);
-                        }
-                        (None, _) => match self.or_variable(None, &parts)? {
-                            Some(row) => outputs.extend(row_outputs(&row)?),
-                            None => outputs.extend(self.outer_star(name, (schema, table), env)?),
-                        },
+                        None => outputs.extend(self.outer_star(&parts, (schema, table), env)?),
                     }
                 }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(tree), _) => {
                     outputs.extend(row_outputs(&self.expression(tree, env)?)?);
                 }
                 SelectItem::UnnamedExpr(Tree::Identifier(ident)) if ident.value == NO_COLUMN => {}
+                SelectItem::UnnamedExpr(tree) if let Tree::QualifiedWildcard(name, _) = unnested(tree) => {
+                    let item = SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name.clone()), Default::default());
+                    outputs.extend(self.select_list(&[item], env)?);
+                }
                 SelectItem::ExprWithAliases { .. } => return Err(BindError::unsupported("several names for one column")),
                 SelectItem::UnnamedExpr(tree) => match super::rows::starred(tree) {
                     Some(row) => outputs.extend(row_outputs(&self.expression(&row, env)?)?),
@@ -291,22 +302,19 @@ impl Binder<'_> {
         Ok(outputs)
     }
 
-    /// The columns of `t.*` where `t` is a FROM item of an enclosing query.
-    fn outer_star(&self, name: &ObjectName, (schema, table): (Option<&str>, &str), env: &Environment<'_>) -> Result<Vec<Output>> {
-        let mut level = env.outer;
-        while let Some(around) = level {
-            if let Some(found) = around.scope.table(schema, table)? {
-                let column = |column: &ScopeColumn| {
-                    let mut parts: Vec<Ident> = name.0.iter().filter_map(|part| part.as_ident().cloned()).collect();
-                    parts.push(Ident::with_quote('"', &column.name));
-                    let value = self.expression(&Tree::CompoundIdentifier(parts), env)?;
-                    Ok(Output { name: column.name.clone(), value, origin: None })
-                };
-                return found.columns.iter().map(column).collect();
-            }
-            level = around.outer;
+    /// The columns of `t.*` where `t` is no FROM item of this query.
+    fn outer_star(&self, name: &[String], (schema, table): (Option<&str>, &str), env: &Environment<'_>) -> Result<Vec<Output>> {
+        let is_own_column = name.len() == 1 && env.scope.column(table)?.is_some();
+        for around in std::iter::successors(env.outer, |level| level.outer).filter(|_| !is_own_column) {
+            let Some(found) = around.scope.table(schema, table)? else { continue };
+            let column = |column: &ScopeColumn| {
+                self.note_read(column);
+                let value = TypedExpr { expr: outer_reference(column, around.scope), ..column.value.clone() };
+                Output { name: column.name.clone(), value, origin: None }
+            };
+            return Ok(found.columns.iter().map(column).collect());
         }
-        Err(self.missing_item(table, env))
+        row_outputs(&self.starred_value(name, env)?.ok_or_else(|| self.missing_item(table, env))?)
     }
 
     fn output(&self, tree: &Tree, name: String, env: &Environment<'_>) -> Result<Output> {
@@ -345,6 +353,12 @@ impl Binder<'_> {
 }
 
 impl Expressions {
+    /// Set-returning functions come behind a sort that none of them is a key of, and so behind its DISTINCT ON.
+    fn is_distinct_before_sets(&self) -> bool {
+        let mut keys = self.order.iter().map(|(item, ..)| item.value(&self.outputs)).chain(&self.distinct_on);
+        !self.distinct_on.is_empty() && !self.order.is_empty() && !keys.any(|key| has_set(&key.expr) || key.expr.is_volatile())
+    }
+
     /// The plan with columns for what subqueries name, as far as it can be computed by now.
     fn export(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {
         let mut ready = self.exported.extract_if(.., |(_, value)| placeholders(value, WINDOW).is_empty());
@@ -437,10 +451,33 @@ pub(crate) fn window_plan(plan: LogicalPlan, windows: Vec<Expr>) -> Result<Logic
         };
         let first = key(&rest[0]);
         let (same, others): (Vec<Expr>, Vec<Expr>) = rest.into_iter().partition(|e| key(e) == first);
-        plan = LogicalPlan::Window(Window::try_new(same, Arc::new(plan))?);
+        let (input, same) = with_drawn_keys(plan, same)?;
+        plan = LogicalPlan::Window(Window::try_new(same, Arc::new(input))?);
         rest = others;
     }
     Ok(plan)
+}
+
+/// Calls over one window, of which the volatile keys are columns of the plan: the sort and the window would each compute them for themselves.
+fn with_drawn_keys(mut plan: LogicalPlan, calls: Vec<Expr>) -> Result<(LogicalPlan, Vec<Expr>)> {
+    let width = plan.schema().fields().len();
+    let mut changed = Vec::with_capacity(calls.len());
+    for call in calls {
+        let mut bare = call.clone().unalias();
+        let Expr::WindowFunction(window) = &mut bare else { return Err(Report::internal("a window has no window function").into()) };
+        let keys = window.params.partition_by.iter_mut().chain(window.params.order_by.iter_mut().map(|key| &mut key.expr));
+        let mut is_changed = false;
+        for (at, key) in keys.filter(|key| key.is_volatile()).enumerate() {
+            let column = Column::from_name(super::plan_name("", &format!("drawn{}", width + at)));
+            let value = std::mem::replace(key, Expr::Column(column.clone()));
+            if changed.is_empty() {
+                plan = super::relation::with_column(plan, column, value)?;
+            }
+            is_changed = true;
+        }
+        changed.push(if is_changed { bare.alias(result_column(&call).name) } else { call });
+    }
+    Ok((plan, changed))
 }
 
 /// What carries a value in a plan.

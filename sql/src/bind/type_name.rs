@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{SCALARS, Scalar, Shape, SqlType};
@@ -71,7 +72,12 @@ pub fn named_type(name: &DataType, settings: &SessionSettings) -> Result<NamedTy
             }
         }
         DataType::Array(ArrayElemTypeDef::SquareBracket(element, _) | ArrayElemTypeDef::Qualified(element, _)) => {
-            array_of(named_type(element, settings)?)
+            array_of(named_type(element, settings).map_err(|error| match error.report() {
+                report if report.sqlstate == SqlState::UNDEFINED_OBJECT && !report.message.contains("[]") => {
+                    Report { message: report.message.replace("\" does not", "[]\" does not"), ..report }.into()
+                }
+                _ => error,
+            })?)
         }
         // What the parser knows as a type of another database, as `string` or `datetime`, may be one that a user made.
         other => built_in(other).map(NamedType::from).or_else(|error| {
@@ -192,8 +198,8 @@ fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType> {
         _ => return Err(unknown(&parts.join("."))),
     };
     let scalar = |name: &str| SCALARS.iter().find(|row| row.3 == name).map(|row| row.0);
-    if let Some(element) = last.strip_prefix('_').and_then(scalar).filter(|_| modifiers.is_empty()) {
-        return Ok(SqlType::array_of(element.into()));
+    if let Some(element) = last.strip_prefix('_').filter(|element| scalar(element).is_some()) {
+        return custom(&sqlparser::ast::Ident::new(element).into(), modifiers).map(SqlType::array_of);
     }
     let ty = scalar(last);
     let modifier = modifiers.first().and_then(|m| m.parse::<u64>().ok());

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use common::composites::RowType;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -83,6 +84,8 @@ pub(crate) struct ViewTarget {
     /// The view's columns, and the table's keys over them.
     pub(crate) shape: Arc<RelationInfo>,
     columns: Vec<ViewColumn>,
+    /// The type of the view's rows.
+    pub(crate) row_type: RowType,
     /// What holds for the rows that the view shows, over `t.<i>`.
     pub(crate) conditions: Vec<(String, Expr)>,
     /// What new rows must fulfil.
@@ -145,15 +148,15 @@ impl ViewTarget {
     }
 
     /// ON CONFLICT of an insertion into the view.
-    pub(crate) fn conflict(&self, conflict: OnConflict) -> Result<OnConflict> {
-        let ConflictAction::Update { assignments, filter, plan } = conflict.action else { return Ok(conflict) };
-        if plan.is_some() {
+    pub(crate) fn conflict(&self, binder: &Binder<'_>, conflict: OnConflict) -> Result<OnConflict> {
+        let ConflictAction::Update { assignments, filter, .. } = conflict.action else { return Ok(conflict) };
+        if assignments.iter().map(|(_, value)| value).chain(&filter).any(functions::effects::has_subquery) {
             return Err(BindError::unsupported("a subquery in ON CONFLICT DO UPDATE of a view"));
         }
         let assigned = assignments.into_iter().map(|(at, value)| Ok((self.place(at, ViewChange::Update)?, self.over_base(value)?)));
         let assignments: Vec<(usize, Expr)> = assigned.collect::<Result<_>>()?;
         self.refuse_twice(assignments.iter().map(|(at, _)| *at))?;
-        let action = ConflictAction::Update { assignments, filter: filter.map(|filter| self.over_base(filter)).transpose()?, plan: None };
+        let action = binder.conflict_update(&self.base, assignments, filter.map(|filter| self.over_base(filter)).transpose()?)?;
         Ok(OnConflict { action, ..conflict })
     }
 
@@ -185,6 +188,7 @@ impl ViewTarget {
             merged: false,
         });
         let columns = columns.collect();
+        table.row_type = Some(self.row_type);
         if has_alias {
             return Ok(ScopeTable { columns, primary_key: Vec::new(), ..table });
         }
@@ -307,7 +311,7 @@ impl Binder<'_> {
         let is_barrier = view.is_barrier || beneath.as_ref().is_some_and(|beneath| beneath.is_barrier);
         let mut chain = beneath.map(|beneath| beneath.chain).unwrap_or_default();
         chain.push((info.oid, inner.oid));
-        Ok(ViewTarget { base, shape, columns, conditions, checks, chain, is_barrier })
+        Ok(ViewTarget { base, shape, columns, row_type: self.row_type(info), conditions, checks, chain, is_barrier })
     }
 
     fn view_columns(&self, info: &RelationInfo, select: &Select, scope: &Scope, change: ViewChange) -> Result<Vec<ViewColumn>> {

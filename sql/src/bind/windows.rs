@@ -34,6 +34,11 @@ impl Binder<'_> {
         }
         let inside = env.inside("window", true, false);
         let mut call = self.aggregate_call(name, function, &inside)?;
+        if let ("lag" | "lead", [value, _, default]) = (name, call.args.as_mut_slice())
+            && default.is_unknown()
+        {
+            *default = self.as_domain(default.clone(), value.ty.alias_oid())?;
+        }
         let NamedWindow { mut spec, exclusion, .. } = match over {
             WindowType::WindowSpec(spec) => self.with_base(String::new(), spec, env.named_windows)?,
             WindowType::NamedWindow(window) => self.named_window(window, env.named_windows)?.clone(),
@@ -117,7 +122,12 @@ impl Binder<'_> {
             return refused(format!("cannot override ORDER BY clause of window \"{}\"", folded(&name)));
         }
         if base.window_frame.is_some() {
-            return refused(format!("cannot copy window \"{}\" because it has a frame clause", folded(&name)));
+            let message = format!("cannot copy window \"{}\" because it has a frame clause", folded(&name));
+            if called.is_empty() && spec.order_by.is_empty() && spec.window_frame.is_none() {
+                let report = Report::new(SqlState::WINDOWING_ERROR, message).with_hint("Omit the parentheses in this OVER clause.");
+                return Err(self.error_at(&name, report.into()));
+            }
+            return refused(message);
         }
         spec.partition_by.clone_from(&base.partition_by);
         if spec.order_by.is_empty() {

@@ -86,7 +86,7 @@ fn other(system: &SystemContext, kind: &str, object: &Datum) -> Result<Option<(O
         }
         ("language", Datum::Text(name)) => found(ObjectClass::Language, lookup::language_named(name), "language", missing),
         ("type", Datum::Text(name)) => {
-            let own = lookup::own_type_named(name).map_or_else(|| system.user_type_by_name(name), |oid| Ok(Some(oid)))?;
+            let own = system.type_by_name(name)?;
             found(ObjectClass::Type, own, "type", missing)
         }
         ("type", _) => {

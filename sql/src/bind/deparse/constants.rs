@@ -5,7 +5,7 @@ use common::types::{Scalar, SqlType};
 use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use types::quoting::{quote_ident, quote_literal};
+use types::quoting::quote_ident;
 
 use super::{Form, Writer, Written};
 use crate::error::Result;
@@ -13,7 +13,7 @@ use crate::error::Result;
 impl Writer<'_, '_> {
     /// A string or NULL without a type.
     pub(super) fn open(&self, text: Option<String>) -> Written {
-        let shown = text.as_ref().map_or_else(|| "NULL".to_owned(), |text| quote_literal(text));
+        let shown = text.as_ref().map_or_else(|| "NULL".to_owned(), |text| quoted(text));
         Written { open: Some(text), ..Written::new(shown, Scalar::Unknown, Form::Plain) }
     }
 
@@ -49,7 +49,7 @@ impl Writer<'_, '_> {
             (Datum::Numeric(_), -1) => text.contains('.') && !text.starts_with('-'),
             _ => false,
         };
-        let text = if is_bare { text } else { format!("{}::{}", quote_literal(&text), self.type_name(ty)) };
+        let text = if is_bare { text } else { format!("{}::{}", quoted(&text), self.type_name(ty)) };
         Written::new(text, ty, Form::Plain)
     }
 
@@ -64,7 +64,7 @@ impl Writer<'_, '_> {
         let name = by_oid
             .and_then(|oid| self.binder.view.relation_by_oid(common::ids::Oid(oid)))
             .map(|(schema, name)| self.relation_name(&schema, &name));
-        Written::new(format!("{}::{ty}", quote_literal(name.as_deref().unwrap_or(text))), ty, Form::Plain)
+        Written::new(format!("{}::{ty}", quoted(name.as_deref().unwrap_or(text))), ty, Form::Plain)
     }
 
     /// A relation's name, with its schema where the bare name means another one or none.
@@ -84,4 +84,9 @@ impl Writer<'_, '_> {
         let brackets = if is_array { "[]" } else { "" };
         if is_found { format!("{}{brackets}", quote_ident(&user.name)) } else { ty.to_string() }
     }
+}
+
+/// A string by the standard, in which a backslash is one.
+fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
 }
