@@ -1,7 +1,9 @@
 //! What computing an expression or a plan may do besides giving values: fail, answer something else each time, run subqueries.
 
 use common::types::Scalar;
+use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, LogicalPlan, ScalarUDF, Subquery};
 
 use crate::lifted::LiftedFunction;
@@ -32,6 +34,12 @@ pub fn fails_readily(part: &Expr) -> bool {
             && function.arg_types().first().is_some_and(|ty| ty.scalar.category() == 'S' || ty.scalar == Scalar::Jsonb)
             && varies(part)
         || function.routine().is_some()
+}
+
+/// Whether a call is NULL because a constant among its arguments is, whatever the others are.
+pub fn is_null_call(call: &ScalarFunction) -> bool {
+    call.args.iter().any(|arg| arg.as_literal().is_some_and(ScalarValue::is_null))
+        && call.func.inner().downcast_ref::<LiftedFunction>().is_some_and(LiftedFunction::passes_null)
 }
 
 /// The operand for a CASE of these conditions. DataFusion tries those of a CASE without one while it plans, so volatile ones are compared with TRUE.

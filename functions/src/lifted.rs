@@ -129,6 +129,17 @@ impl LiftedFunction {
         }
     }
 
+    /// Whether any argument that is NULL makes the result so.
+    pub(crate) fn passes_null(&self) -> bool {
+        // A kernel sees NULLs, and those that rules build on may make something of them.
+        let is_kept_from_null = match self.definition.body {
+            Body::Row(_) => self.row_of_set().is_none(),
+            Body::Columns(..) => !self.definition.hidden,
+            Body::Build(_) | Body::Wait(_) | Body::Ask | Body::Routine { .. } => false,
+        };
+        self.definition.strict && is_kept_from_null && !self.spreads && self.result.scalar != common::types::Scalar::Void
+    }
+
     /// The Arrow type of the result for arguments of these Arrow types.
     pub(crate) fn arrow_type(&self, args: &[DataType]) -> DataType {
         match self.definition.body {

@@ -124,14 +124,22 @@ fn needs_more(expr: &Expr) -> bool {
     }
 }
 
+/// Whether a plan may have more rows than one.
+fn may_have_rows(plan: &LogicalPlan) -> bool {
+    plan.max_rows().is_none_or(|rows| rows > 1)
+}
+
 /// Whether computing a plan may end in an error that the data make: then it must not run where CASE does not ask for it.
 fn may_fail(plan: &LogicalPlan) -> bool {
-    plan.max_rows().is_none_or(|rows| rows > 1) || plan_has_part(plan, |part| matches!(part, Expr::ScalarFunction(_) | Expr::Cast(_)))
+    may_have_rows(plan) || plan_has_part(plan, |part| matches!(part, Expr::ScalarFunction(_) | Expr::Cast(_)))
 }
 
 /// Whether an operand of AND or OR keeps rows from a subquery in the next one that would fail for them.
 fn is_guard(first: &Expr, next: &Expr) -> bool {
-    let is_risky = |part: &Expr| subquery_of(part).is_some_and(|inner| plan_has_part(&inner.subquery, fails_readily));
+    let is_risky = |part: &Expr| match part {
+        Expr::ScalarSubquery(inner) if !inner.outer_ref_columns.is_empty() && may_have_rows(&inner.subquery) => true,
+        _ => subquery_of(part).is_some_and(|inner| plan_has_part(&inner.subquery, fails_readily)),
+    };
     has_part(next, is_risky) && !has_subquery(first) && !first.is_volatile()
 }
 
@@ -193,7 +201,7 @@ impl Applier {
                     let trusted =
                         is_correlated && (in_filter || in_projection) && self.trusts && Shape::Aggregate.fits(&subquery, input.schema())?;
                     // One that stays is run before any row has asked for it. In a filter that is worth it: its value goes to the scans.
-                    let may_have_more = !is_correlated && !in_filter && subquery.subquery.max_rows().is_none_or(|rows| rows > 1);
+                    let may_have_more = !is_correlated && !in_filter && may_have_rows(&subquery.subquery);
                     let is_needless = may_have_more || self.guard.is_some() && may_fail(&subquery.subquery);
                     if !is_needless && trusted {
                         return done(Expr::ScalarSubquery(self.distinguished(subquery)?));

@@ -20,6 +20,7 @@ use datafusion::logical_expr::utils::{conjunction, merge_schema, split_conjuncti
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, Operator, binary_expr, lit};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use datafusion::physical_expr::create_physical_expr;
+use functions::effects::is_null_call;
 
 /// The rule.
 #[derive(Debug)]
@@ -103,6 +104,10 @@ impl Simplifier {
                 Expr::BinaryExpr(BinaryExpr { left, op, right }) => self.compared(*left, op, *right),
                 Expr::InList(list) => self.listed(list),
                 Expr::Case(case) if case.expr.is_none() => self.chosen(case)?,
+                // A constant that fails is told all the same.
+                Expr::ScalarFunction(ref call) if is_null_call(call) && !part.exists(is_constant)? => {
+                    lit(ScalarValue::try_from(part.get_type(self.context.schema())?)?)
+                }
                 Expr::ScalarFunction(ScalarFunction { func, args }) => match func.simplify(args, &self.context)? {
                     ExprSimplifyResult::Original(args) => return Ok(Transformed::no(Expr::ScalarFunction(ScalarFunction { func, args }))),
                     ExprSimplifyResult::Simplified(simpler) => simpler,

@@ -160,6 +160,9 @@ pub fn format(text: &str, arguments: &impl FormatArguments) -> Result<String, Va
             Width::Number(width) => width,
             Width::Argument(numbered) => arguments.width(argument(numbered)?)?.unwrap_or(0),
         };
+        if width == i32::MIN {
+            return Err(ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "number is out of range"));
+        }
         left |= width < 0;
         let value = converted(arguments.text(argument(specifier.argument)?), specifier.letter)?;
         pad(&mut out, &value, usize::try_from(width.unsigned_abs()).unwrap_or(usize::MAX), left)?;

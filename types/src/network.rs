@@ -272,7 +272,7 @@ fn parse_v4(text: &str, may_be_short: bool) -> Option<(Ipv4Addr, u8)> {
     let mut octets = [0_u8; 4];
     let mut count = 0;
     for part in text.split('.') {
-        if count == 4 || part.is_empty() || part.len() > 3 || !part.bytes().all(|b| b.is_ascii_digit()) {
+        if count == 4 || part.is_empty() || !part.bytes().all(|b| b.is_ascii_digit()) {
             return None;
         }
         octets[count] = part.parse().ok()?;

@@ -335,6 +335,7 @@ fn apply(routine: &mut Routine, options: &[RoutineOption]) {
 }
 
 pub(super) fn argument(around: &Surroundings, argument: &ArgumentSyntax) -> Result<RoutineArgument, Report> {
+    let ty = routine_type(around, &argument.ty)?;
     Ok(RoutineArgument {
         name: argument.name.clone(),
         mode: match argument.mode {
@@ -343,20 +344,23 @@ pub(super) fn argument(around: &Surroundings, argument: &ArgumentSyntax) -> Resu
             ArgumentWord::InOut => ArgumentMode::InOut,
             ArgumentWord::Variadic => ArgumentMode::Variadic,
         },
-        ty: routine_type(around, &argument.ty)?,
-        default: argument.default.as_ref().map(without_query).transpose()?,
+        default: argument.default.as_ref().map(|default| default_text(default, &ty, around)).transpose()?,
+        ty,
         domain: domain_of(around, &argument.ty),
     })
 }
 
 /// The text of an argument's default.
-fn without_query(default: &Expr) -> Result<String, Report> {
+fn default_text(default: &Expr, ty: &RoutineType, around: &Surroundings) -> Result<String, Report> {
     let is_query = |part: &Expr| matches!(part, Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. });
     let found = visit_expressions(default, |part| if is_query(part) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) });
-    match found.is_break() {
-        true => Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in DEFAULT expression")),
-        false => Ok(default.to_string()),
+    if found.is_break() {
+        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in DEFAULT expression"));
     }
+    // Whatever a polymorphic one is, it can be written.
+    let ty = if let RoutineType::Value(ty) = ty { *ty } else { Scalar::Text.into() };
+    let meaning = |text: &str, settings: &SessionSettings| sql::bind_expression(text, &[], ty, settings).ok().map(|bound| bound.expr);
+    sql::pinning::pinned_text(&default.to_string(), &around.settings, meaning)
 }
 
 fn domain_of(around: &Surroundings, ty: &DataType) -> Option<Oid> {

@@ -253,7 +253,7 @@ fn ready(session: &mut Session, invocation: &Invocation) -> Result<Arc<Ready>, R
     let known = session.programs.ready.get(&oid).and_then(|all| {
         all.iter()
             .find(|ready| {
-                ready.version == version && ready.invocation == *invocation && have_same_columns(&ready.invocation.types, &invocation.types)
+                ready.version == version && ready.invocation == *invocation && are_alike(&ready.invocation.types, &invocation.types)
             })
             .map(Arc::clone)
     });
@@ -273,10 +273,10 @@ fn ready(session: &mut Session, invocation: &Invocation) -> Result<Arc<Ready>, R
     Ok(ready)
 }
 
-/// Whether the rows among equal types have the same columns: those without a name need not.
-fn have_same_columns(these: &[SqlType], those: &[SqlType]) -> bool {
+/// Whether equal types are of the same domains, and the rows among them have the same columns: those without a name need not.
+fn are_alike(these: &[SqlType], those: &[SqlType]) -> bool {
     let columns = |ty: &SqlType| ty.element().row_definition().map(|row| &row.attributes);
-    these.iter().zip(those).all(|(this, that)| columns(this) == columns(that))
+    these.iter().zip(those).all(|(this, that)| this.alias == that.alias && columns(this) == columns(that))
 }
 
 fn prepare(session: &Session, routine: Arc<Routine>, version: (CatalogVersion, u64), invocation: &Invocation) -> Result<Ready, Report> {

@@ -54,9 +54,6 @@ fn shaped(columns: &[(String, SqlType)], row: Vec<Datum>, to: SqlType, settings:
 /// A row of one type as one of another.
 fn converted_row(value: &Datum, from: SqlType, to: SqlType, settings: &SessionSettings) -> Result<Datum, Report> {
     let Datum::Bytea(bytes) = value else { return Ok(Datum::Null) };
-    if to.scalar == Scalar::Record {
-        return Ok(value.clone());
-    }
     let columns = record_text::visible_columns(bytes, from).map_err(|error| error.report())?;
     let types: Vec<(String, SqlType)> = columns.iter().map(|(ty, _)| (String::new(), *ty)).collect();
     shaped(&types, columns.into_iter().map(|(_, value)| value).collect(), to, settings)

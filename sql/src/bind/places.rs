@@ -91,12 +91,13 @@ impl Binder<'_> {
     /// An expression as the condition of a clause.
     pub(crate) fn condition(&self, tree: &Tree, env: &Environment<'_>, clause: &str) -> Result<Expr> {
         let bound = self.expression(tree, env)?;
-        if clause != "CASE/WHEN" && super::select::has_set(&bound.expr) {
+        let condition = resolve::to_boolean(&self.cx(), bound, clause).map_err(|e| self.at_beginning(tree, e.into()))?.expr;
+        // CASE has words of its own for it.
+        if clause != "CASE/WHEN" && super::select::has_set(&condition) {
             let message = format!("argument of {clause} must not return a set");
             return Err(self.at_beginning(tree, BindError::new(common::sqlstate::SqlState::DATATYPE_MISMATCH, message)));
         }
-        let condition = resolve::to_boolean(&self.cx(), bound, clause);
-        Ok(condition.map_err(|e| self.at_beginning(tree, e.into()))?.expr)
+        Ok(condition)
     }
 
     /// Remembers where a column stands, for [`Self::at_place_of`].

@@ -138,7 +138,10 @@ impl Binder<'_> {
                     let tree = crate::parse::parse_expression(default)?;
                     let scope = Scope::default();
                     let env = Environment::new(&scope, None, None, "DEFAULT expressions");
-                    self.in_definition(|| self.expression(&tree, &env))?
+                    self.in_definition(|| match (self.expression(&tree, &env)?, &parameter.ty) {
+                        (value, RoutineType::Value(ty)) => Ok(resolve::cast(&self.cx(), value, *ty, CastContext::Assignment)?),
+                        (value, RoutineType::Polymorphic(_)) => Ok::<_, BindError>(value),
+                    })?
                 }
                 _ => values.pop().ok_or_else(|| Report::internal("an argument is missing"))?,
             });

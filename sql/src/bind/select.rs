@@ -466,16 +466,20 @@ fn with_drawn_keys(mut plan: LogicalPlan, calls: Vec<Expr>) -> Result<(LogicalPl
         let mut bare = call.clone().unalias();
         let Expr::WindowFunction(window) = &mut bare else { return Err(Report::internal("a window has no window function").into()) };
         let keys = window.params.partition_by.iter_mut().chain(window.params.order_by.iter_mut().map(|key| &mut key.expr));
-        let mut is_changed = false;
+        let mut drawn = Vec::new();
         for (at, key) in keys.filter(|key| key.is_volatile()).enumerate() {
             let column = Column::from_name(super::plan_name("", &format!("drawn{}", width + at)));
             let value = std::mem::replace(key, Expr::Column(column.clone()));
+            drawn.push((value.clone(), key.clone()));
             if changed.is_empty() {
                 plan = super::relation::with_column(plan, column, value)?;
             }
-            is_changed = true;
         }
-        changed.push(if is_changed { bare.alias(result_column(&call).name) } else { call });
+        // A frame of distances has the key among the arguments.
+        let known = |part: Expr| {
+            Ok(drawn.iter().find(|(value, _)| *value == part).map_or(Transformed::no(part), |(_, key)| Transformed::yes(key.clone())))
+        };
+        changed.push(if drawn.is_empty() { call } else { bare.transform_down(known)?.data.alias(result_column(&call).name) });
     }
     Ok((plan, changed))
 }

@@ -12,7 +12,7 @@ use types::quoting::quote_ident;
 
 use super::super::SystemContext;
 use super::super::roles::said_acl;
-use super::super::{names, objects, pg_type};
+use super::super::{definition_text, names, objects, pg_type};
 use super::types::{PLPGSQL_LANGUAGE, SQL_LANGUAGE};
 use super::{FALSE, NONE, NULL, Reading, Row, count, oid, text};
 
@@ -161,9 +161,8 @@ fn shown_argument(system: &SystemContext, argument: &RoutineArgument, defaults: 
     let name = argument.name.as_ref().map(|name| format!("{} ", quote_ident(name))).unwrap_or_default();
     let mut shown = format!("{mode}{name}{}", type_name(system, &argument.ty));
     if let Some(default) = argument.default.as_ref().filter(|_| defaults) {
-        let is_text = default.starts_with('\'') && default.ends_with('\'');
-        let cast = if is_text { format!("::{}", type_name(system, &argument.ty)) } else { String::new() };
-        let _ = write!(shown, " DEFAULT {default}{cast}");
+        let ty = if let RoutineType::Value(ty) = &argument.ty { Some(*ty) } else { None };
+        let _ = write!(shown, " DEFAULT {}", definition_text::expression(system, &[], default, ty, false).text);
     }
     shown
 }
