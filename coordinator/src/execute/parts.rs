@@ -6,9 +6,10 @@
 //! statement commits. A row that a part finds changed since the snapshot starts everything anew, at a new snapshot, with the locks kept.
 //!
 //! The order is PostgreSQL's: the parts whose rows are read, the main statement, and then the others, the last one first. ON CONFLICT alone meets what
-//! the parts before it have done to its table, so that is sent ahead of it; a statement that has one begins anew without its locks.
+//! the parts before it have done to its table, so that is sent ahead of it. To begin anew, such a statement undoes all that it has done, and takes its
+//! locks again.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,7 +18,6 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
-use query::context::StatementContext;
 use rpc::worker_api::{FoundRow, LockMode};
 use sql::bound::{BoundInsert, BoundMerge, BoundPart, BoundReturning, BoundStatement, OnConflict, OutputColumn, ViewCheck};
 
@@ -36,7 +36,7 @@ use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::Session;
 use crate::target_table::TargetTable;
 use crate::target_tree::TargetTree;
-use crate::transaction::{Committed, Transaction};
+use crate::transaction::{Committed, Mark, Transaction};
 use crate::write_set::{Refusal, WriteSet};
 
 /// How often a statement follows rows that others change before it gives up.
@@ -50,7 +50,12 @@ pub struct Attempt<'a> {
     writes: Vec<(Arc<TargetTree>, WriteSet)>,
     /// Rows that a part has changed already: no other part changes them again.
     touched: Touched,
+    /// What the parts have locked to change it.
+    locks: &'a mut Vec<Locks>,
 }
+
+/// Rows, by their tables and keys, and how they are locked.
+type Locks = (Arc<TargetTree>, Vec<(Oid, Bytes)>, LockMode);
 
 /// A row that was locked has changed since the snapshot.
 pub struct Stale;
@@ -78,26 +83,26 @@ pub async fn execute(
     let mut statements = parts.iter().map(|part| &part.statement).chain([main]);
     let has_conflicts = |statement: &BoundStatement| matches!(statement, BoundStatement::Insert(insert) if insert.on_conflict.is_some());
     let writes_early = statements.any(|statement| has_conflicts(statement) || instead::of(prepared, statement).is_some());
-    let before = session.transaction.mark();
+    let (before, events_before) = (session.transaction.mark(), session.row_events.len());
     for _ in 0..ATTEMPTS_MAX {
         let mut context = statement_context(session, &prepared.view).await?;
         if let Some(own) = &own {
             Arc::make_mut(&mut context).read.own = Some(own.reading());
         }
-        match attempt(session, &mut own, prepared, (parts, main), (context, parameters)).await {
+        let mut locks = Vec::new();
+        let given = Given::new(context, &prepared.bound.parameters, parameters);
+        let attempt = Attempt { prepared, given, writes: Vec::new(), touched: Touched::new(), locks: &mut locks };
+        match attempt.all(session, &mut own, parts, main).await {
             Ok(Err(Stale)) if session.transaction.snapshot().is_some() => {
                 if let Some(own) = own {
                     own.abort().await;
                 }
                 return Err(concurrent_change(false));
             }
-            Ok(Err(Stale)) if writes_early => match own.take() {
-                Some(begun) => {
-                    begun.abort().await;
-                    own = Some(Transaction::begin(&session.coordinator).await?);
-                }
-                None => session.transaction.undo(before).await?,
-            },
+            Ok(Err(Stale)) if writes_early => {
+                session.row_events.truncate(events_before);
+                own = with_locks_alone(session, own, before, locks).await?;
+            }
             Ok(Err(Stale)) => {}
             Ok(Ok((result, writes))) => {
                 write(session, own, writes).await?;
@@ -116,45 +121,69 @@ pub async fn execute(
 
 type Done = (StatementResult, Vec<(Arc<TargetTree>, WriteSet)>);
 
-async fn attempt(
+/// Undoes what a statement has done, and takes its locks again: behind them, the next snapshot finds these rows as they will stay.
+async fn with_locks_alone(
     session: &mut Session,
-    own: &mut Option<Transaction>,
-    prepared: &Arc<Prepared>,
-    (parts, main): (&[BoundPart], &BoundStatement),
-    (context, parameters): (Arc<StatementContext>, &[Datum]),
-) -> Result<Result<Done, Stale>, Report> {
-    let given = Given::new(context, &prepared.bound.parameters, parameters);
-    let mut attempt = Attempt { prepared, given, writes: Vec::new(), touched: HashSet::new() };
-    for part in parts.iter().filter(|part| !part.is_unread) {
-        match attempt.run(session, own, &part.statement).await? {
-            Ok(outcome) => attempt.given.add(&part.rows, &part.types, &outcome.rows)?,
-            Err(Stale) => return Ok(Err(Stale)),
+    mut own: Option<Transaction>,
+    before: Mark,
+    locks: Vec<Locks>,
+) -> Result<Option<Transaction>, Report> {
+    match own {
+        Some(begun) => {
+            begun.abort().await;
+            own = Some(Transaction::begin(&session.coordinator).await?);
+        }
+        None => session.transaction.undo(before).await?,
+    }
+    for rows in locks {
+        if let Err(error) = lock(session, &mut own, rows).await {
+            if let Some(own) = own {
+                own.abort().await;
+            }
+            return Err(error);
         }
     }
-    let outcome = match attempt.run(session, own, main).await? {
-        Ok(outcome) => outcome,
-        Err(Stale) => return Ok(Err(Stale)),
-    };
-    for part in parts.iter().rev().filter(|part| part.is_unread) {
-        if let Err(Stale) = attempt.run(session, own, &part.statement).await? {
-            return Ok(Err(Stale));
-        }
-    }
-    let count = outcome.count;
-    let tag = match main {
-        BoundStatement::Insert(_) => format!("INSERT 0 {count}"),
-        BoundStatement::Update(_) => format!("UPDATE {count}"),
-        BoundStatement::Delete(_) => format!("DELETE {count}"),
-        BoundStatement::Merge(_) => format!("MERGE {count}"),
-        _ => {
-            let columns = Arc::clone(prepared.columns());
-            return Ok(Ok((StatementResult::Rows { columns, rows: Rows::Values(outcome.rows), tag: RowsTag::Select }, attempt.writes)));
-        }
-    };
-    Ok(Ok((finished(tag, prepared, !prepared.columns().is_empty(), outcome.rows), attempt.writes)))
+    Ok(own)
 }
 
 impl Attempt<'_> {
+    async fn all(
+        mut self,
+        session: &mut Session,
+        own: &mut Option<Transaction>,
+        parts: &[BoundPart],
+        main: &BoundStatement,
+    ) -> Result<Result<Done, Stale>, Report> {
+        for part in parts.iter().filter(|part| !part.is_unread) {
+            let Ok(outcome) = self.run(session, own, &part.statement).await? else { return Ok(Err(Stale)) };
+            self.given.add(&part.rows, &part.types, &outcome.rows)?;
+        }
+        let Ok(Outcome { count, rows }) = self.run(session, own, main).await? else { return Ok(Err(Stale)) };
+        for part in parts.iter().rev().filter(|part| part.is_unread) {
+            if self.run(session, own, &part.statement).await?.is_err() {
+                return Ok(Err(Stale));
+            }
+        }
+        let columns = self.prepared.columns();
+        let tag = match main {
+            BoundStatement::Insert(_) => format!("INSERT 0 {count}"),
+            BoundStatement::Update(_) => format!("UPDATE {count}"),
+            BoundStatement::Delete(_) => format!("DELETE {count}"),
+            BoundStatement::Merge(_) => format!("MERGE {count}"),
+            _ => {
+                let result = StatementResult::Rows { columns: Arc::clone(columns), rows: Rows::Values(rows), tag: RowsTag::Select };
+                return Ok(Ok((result, self.writes)));
+            }
+        };
+        Ok(Ok((finished(tag, self.prepared, !columns.is_empty(), rows), self.writes)))
+    }
+
+    /// Locks rows that are to be changed.
+    async fn lock(&mut self, session: &mut Session, own: &mut Option<Transaction>, rows: Locks) -> Result<Vec<Option<FoundRow>>, Report> {
+        self.locks.push(rows.clone());
+        lock(session, own, rows).await
+    }
+
     async fn run(
         &mut self,
         session: &mut Session,
@@ -204,7 +233,7 @@ impl Attempt<'_> {
         let mut rows = change.find(session, self.prepared, &self.given.context, self.given.parameters).await?;
         rows.retain(|row| self.touch(row.table, &row.key));
         let keys = rows.iter().map(|row| (row.table, row.key.clone())).collect();
-        let locked = lock(session, own, &change.targets, keys, Change::lock_mode(&rows)).await?;
+        let locked = self.lock(session, own, (Arc::clone(&change.targets), keys, Change::lock_mode(&rows))).await?;
         let mut writes = WriteSet::default();
         let mut changed = Vec::new();
         for (row, found) in rows.into_iter().zip(locked) {
@@ -304,7 +333,7 @@ impl Attempt<'_> {
             }
         }
         let keys = merge.keys().map(|(table, key)| (table, key.clone())).collect();
-        let locked = lock(session, own, &targets, keys, LockMode::ForUpdate).await?;
+        let locked = self.lock(session, own, (Arc::clone(&targets), keys, LockMode::ForUpdate)).await?;
         let mut writes = WriteSet::default();
         let Ok((changed, new)) = merge.add(session, &targets, locked, &mut writes).await? else { return Ok(Err(Stale)) };
         let count = changed + self.insert_rows(session, &targets, new, &mut writes).await?.len();
@@ -331,23 +360,17 @@ pub fn visible_types(target: &TargetTable) -> Vec<SqlType> {
     target.visible.iter().map(|&at| target.row_types[at]).collect()
 }
 
-async fn lock(
-    session: &mut Session,
-    own: &mut Option<Transaction>,
-    targets: &TargetTree,
-    keys: Vec<(Oid, Bytes)>,
-    mode: LockMode,
-) -> Result<Vec<Option<FoundRow>>, Report> {
+async fn lock(session: &mut Session, own: &mut Option<Transaction>, (targets, keys, mode): Locks) -> Result<Vec<Option<FoundRow>>, Report> {
     if keys.is_empty() {
         return Ok(Vec::new());
     }
     let wait = session.lock_wait();
     let coordinator = Arc::clone(&session.coordinator);
     match own.as_mut() {
-        Some(own) => lock_tree_rows(own, targets, keys, mode, wait).await,
+        Some(own) => lock_tree_rows(own, &targets, keys, mode, wait).await,
         None => {
             let block = session.transaction.transaction(&coordinator).await?;
-            lock_tree_rows(block.ok_or_else(|| Report::internal("no transaction to lock rows in"))?, targets, keys, mode, wait).await
+            lock_tree_rows(block.ok_or_else(|| Report::internal("no transaction to lock rows in"))?, &targets, keys, mode, wait).await
         }
     }
 }

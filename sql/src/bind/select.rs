@@ -60,7 +60,7 @@ impl OrderItem {
 }
 
 impl Binder<'_> {
-    /// A SELECT with the ORDER BY of the query that it is the body of.
+    /// A SELECT, with the ORDER BY of the query that it is the body of, if there is one.
     pub(crate) fn select(
         &self,
         select: &Select,
