@@ -6,8 +6,8 @@
 //! statement commits. A row that a part finds changed since the snapshot starts everything anew, at a new snapshot, with the locks kept.
 //!
 //! The order is PostgreSQL's: the parts whose rows are read, the main statement, and then the others, the last one first. ON CONFLICT alone meets what
-//! the parts before it have done to its table, so that is sent ahead of it. To begin anew, such a statement undoes all that it has done, and takes its
-//! locks again.
+//! the parts before it have done to its table, so that is sent ahead of it. What it has done is not taken back either: behind it, a part
+//! that finds a row changed begins anew by itself, and the parts from there on read the later snapshot.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::Session;
 use crate::target_table::TargetTable;
 use crate::target_tree::TargetTree;
-use crate::transaction::{Committed, Mark, Transaction};
+use crate::transaction::{Committed, Transaction};
 use crate::write_set::{Refusal, WriteSet};
 
 /// How often a statement follows rows that others change before it gives up.
@@ -50,12 +50,9 @@ pub struct Attempt<'a> {
     writes: Vec<(Arc<TargetTree>, WriteSet)>,
     /// Rows that a part has changed already: no other part changes them again.
     touched: Touched,
-    /// What the parts have locked to change it.
-    locks: &'a mut Vec<Locks>,
+    /// A part with ON CONFLICT has run, which may have written already.
+    has_upserted: bool,
 }
-
-/// Rows, by their tables and keys, and how they are locked.
-type Locks = (Arc<TargetTree>, Vec<(Oid, Bytes)>, LockMode);
 
 /// A row that was locked has changed since the snapshot.
 pub struct Stale;
@@ -79,19 +76,17 @@ pub async fn execute(
     if !session.transaction.is_open() && (is_change(main) || parts.iter().any(|part| is_change(&part.statement))) {
         own = Some(Transaction::begin(&session.coordinator).await?);
     }
-    // What ON CONFLICT has written, and what triggers have done in place of a change, is undone when the statement begins again.
+    // What triggers have done in place of a change is undone when the statement begins again.
     let mut statements = parts.iter().map(|part| &part.statement).chain([main]);
-    let has_conflicts = |statement: &BoundStatement| matches!(statement, BoundStatement::Insert(insert) if insert.on_conflict.is_some());
-    let writes_early = statements.any(|statement| has_conflicts(statement) || instead::of(prepared, statement).is_some());
-    let (before, events_before) = (session.transaction.mark(), session.row_events.len());
+    let fires = statements.any(|statement| instead::of(prepared, statement).is_some());
+    let before = session.transaction.mark();
     for _ in 0..ATTEMPTS_MAX {
         let mut context = statement_context(session, &prepared.view).await?;
         if let Some(own) = &own {
             Arc::make_mut(&mut context).read.own = Some(own.reading());
         }
-        let mut locks = Vec::new();
         let given = Given::new(context, &prepared.bound.parameters, parameters);
-        let attempt = Attempt { prepared, given, writes: Vec::new(), touched: Touched::new(), locks: &mut locks };
+        let attempt = Attempt { prepared, given, writes: Vec::new(), touched: Touched::new(), has_upserted: false };
         match attempt.all(session, &mut own, parts, main).await {
             Ok(Err(Stale)) if session.transaction.snapshot().is_some() => {
                 if let Some(own) = own {
@@ -99,10 +94,7 @@ pub async fn execute(
                 }
                 return Err(concurrent_change(false));
             }
-            Ok(Err(Stale)) if writes_early => {
-                session.row_events.truncate(events_before);
-                own = with_locks_alone(session, own, before, locks).await?;
-            }
+            Ok(Err(Stale)) if fires => session.transaction.undo(before).await?,
             Ok(Err(Stale)) => {}
             Ok(Ok((result, writes))) => {
                 write(session, own, writes).await?;
@@ -121,31 +113,6 @@ pub async fn execute(
 
 type Done = (StatementResult, Vec<(Arc<TargetTree>, WriteSet)>);
 
-/// Undoes what a statement has done, and takes its locks again: behind them, the next snapshot finds these rows as they will stay.
-async fn with_locks_alone(
-    session: &mut Session,
-    mut own: Option<Transaction>,
-    before: Mark,
-    locks: Vec<Locks>,
-) -> Result<Option<Transaction>, Report> {
-    match own {
-        Some(begun) => {
-            begun.abort().await;
-            own = Some(Transaction::begin(&session.coordinator).await?);
-        }
-        None => session.transaction.undo(before).await?,
-    }
-    for rows in locks {
-        if let Err(error) = lock(session, &mut own, rows).await {
-            if let Some(own) = own {
-                own.abort().await;
-            }
-            return Err(error);
-        }
-    }
-    Ok(own)
-}
-
 impl Attempt<'_> {
     async fn all(
         mut self,
@@ -155,12 +122,12 @@ impl Attempt<'_> {
         main: &BoundStatement,
     ) -> Result<Result<Done, Stale>, Report> {
         for part in parts.iter().filter(|part| !part.is_unread) {
-            let Ok(outcome) = self.run(session, own, &part.statement).await? else { return Ok(Err(Stale)) };
+            let Ok(outcome) = self.part(session, own, &part.statement).await? else { return Ok(Err(Stale)) };
             self.given.add(&part.rows, &part.types, &outcome.rows)?;
         }
-        let Ok(Outcome { count, rows }) = self.run(session, own, main).await? else { return Ok(Err(Stale)) };
+        let Ok(Outcome { count, rows }) = self.part(session, own, main).await? else { return Ok(Err(Stale)) };
         for part in parts.iter().rev().filter(|part| part.is_unread) {
-            if self.run(session, own, &part.statement).await?.is_err() {
+            if self.part(session, own, &part.statement).await?.is_err() {
                 return Ok(Err(Stale));
             }
         }
@@ -178,10 +145,27 @@ impl Attempt<'_> {
         Ok(Ok((finished(tag, self.prepared, !columns.is_empty(), rows), self.writes)))
     }
 
-    /// Locks rows that are to be changed.
-    async fn lock(&mut self, session: &mut Session, own: &mut Option<Transaction>, rows: Locks) -> Result<Vec<Option<FoundRow>>, Report> {
-        self.locks.push(rows.clone());
-        lock(session, own, rows).await
+    /// Runs a part; behind ON CONFLICT, until the rows that it has locked are those of its snapshot.
+    async fn part(
+        &mut self,
+        session: &mut Session,
+        own: &mut Option<Transaction>,
+        statement: &BoundStatement,
+    ) -> Result<Result<Outcome, Stale>, Report> {
+        if !self.has_upserted || session.transaction.snapshot().is_some() {
+            return self.run(session, own, statement).await;
+        }
+        let touched = self.touched.clone();
+        for _ in 0..ATTEMPTS_MAX {
+            if let Ok(outcome) = self.run(session, own, statement).await? {
+                return Ok(Ok(outcome));
+            }
+            self.touched.clone_from(&touched);
+            let mut context = statement_context(session, &self.prepared.view).await?;
+            Arc::make_mut(&mut context).read.own.clone_from(&self.given.context.read.own);
+            self.given.context = context;
+        }
+        Err(concurrent_change(false))
     }
 
     async fn run(
@@ -233,7 +217,7 @@ impl Attempt<'_> {
         let mut rows = change.find(session, self.prepared, &self.given.context, self.given.parameters).await?;
         rows.retain(|row| self.touch(row.table, &row.key));
         let keys = rows.iter().map(|row| (row.table, row.key.clone())).collect();
-        let locked = self.lock(session, own, (Arc::clone(&change.targets), keys, Change::lock_mode(&rows))).await?;
+        let locked = lock(session, own, &change.targets, keys, Change::lock_mode(&rows)).await?;
         let mut writes = WriteSet::default();
         let mut changed = Vec::new();
         for (row, found) in rows.into_iter().zip(locked) {
@@ -279,6 +263,7 @@ impl Attempt<'_> {
         (on_conflict, rows): (&OnConflict, Vec<Vec<Datum>>),
         writes: &mut WriteSet,
     ) -> Result<Vec<Added>, Report> {
+        self.has_upserted = true;
         for (changed, before) in self.writes.iter_mut().filter(|(changed, _)| changed.root().table.oid == targets.root().table.oid) {
             send(session, own.as_mut(), changed, std::mem::take(before)).await?;
         }
@@ -333,7 +318,7 @@ impl Attempt<'_> {
             }
         }
         let keys = merge.keys().map(|(table, key)| (table, key.clone())).collect();
-        let locked = self.lock(session, own, (Arc::clone(&targets), keys, LockMode::ForUpdate)).await?;
+        let locked = lock(session, own, &targets, keys, LockMode::ForUpdate).await?;
         let mut writes = WriteSet::default();
         let Ok((changed, new)) = merge.add(session, &targets, locked, &mut writes).await? else { return Ok(Err(Stale)) };
         let count = changed + self.insert_rows(session, &targets, new, &mut writes).await?.len();
@@ -360,17 +345,23 @@ pub fn visible_types(target: &TargetTable) -> Vec<SqlType> {
     target.visible.iter().map(|&at| target.row_types[at]).collect()
 }
 
-async fn lock(session: &mut Session, own: &mut Option<Transaction>, (targets, keys, mode): Locks) -> Result<Vec<Option<FoundRow>>, Report> {
+async fn lock(
+    session: &mut Session,
+    own: &mut Option<Transaction>,
+    targets: &TargetTree,
+    keys: Vec<(Oid, Bytes)>,
+    mode: LockMode,
+) -> Result<Vec<Option<FoundRow>>, Report> {
     if keys.is_empty() {
         return Ok(Vec::new());
     }
     let wait = session.lock_wait();
     let coordinator = Arc::clone(&session.coordinator);
     match own.as_mut() {
-        Some(own) => lock_tree_rows(own, &targets, keys, mode, wait).await,
+        Some(own) => lock_tree_rows(own, targets, keys, mode, wait).await,
         None => {
             let block = session.transaction.transaction(&coordinator).await?;
-            lock_tree_rows(block.ok_or_else(|| Report::internal("no transaction to lock rows in"))?, &targets, keys, mode, wait).await
+            lock_tree_rows(block.ok_or_else(|| Report::internal("no transaction to lock rows in"))?, targets, keys, mode, wait).await
         }
     }
 }
