@@ -131,19 +131,29 @@ impl Binder<'_> {
         {
             return self.routine_value(call, env);
         }
-        let (args, variadic) = given.arranged(&name)?;
-        if resolve::is_set_returning(&name) {
-            return self.set_in_select(&name, args, env);
+        self.built_in_call(&name, function, given.arranged(&name)?, env)
+    }
+
+    /// A call that is no aggregate, no window function and no user's function, with its arguments in their places.
+    fn built_in_call(
+        &self,
+        name: &str,
+        function: &Function,
+        (args, variadic): (Vec<TypedExpr>, bool),
+        env: &Environment<'_>,
+    ) -> Result<TypedExpr> {
+        if resolve::is_set_returning(name) {
+            return self.set_in_select(name, args, env);
         }
         if let ([row], false) = (args.as_slice(), variadic)
-            && let Some(field) = field_by_call(&name, row)?
+            && let Some(field) = field_by_call(name, row)?
         {
             return Ok(field);
         }
-        let args = self.in_domains_of_call(args, |types| resolve::call_signature(&self.cx(), &name, types, variadic))?;
-        let value = resolve::call(&self.cx(), &name, args.clone(), variadic)
-            .map_err(|error| self.in_way(&name, function, &args).unwrap_or(error.into()))?;
-        if matches!(name.as_str(), "coalesce" | "greatest" | "least") {
+        let args = self.in_domains_of_call(args, |types| resolve::call_signature(&self.cx(), name, types, variadic))?;
+        let value = resolve::call(&self.cx(), name, args.clone(), variadic)
+            .map_err(|error| self.in_way(name, function, &args).unwrap_or(error.into()))?;
+        if matches!(name, "coalesce" | "greatest" | "least") {
             self.check_literals(&args, value.ty)?;
         }
         if name.ends_with("_populate_record") { self.in_domain(value.clone(), &value.ty.into(), false) } else { Ok(value) }
