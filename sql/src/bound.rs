@@ -243,8 +243,28 @@ pub struct BoundLocking {
     /// The types of the result's columns.
     pub types: Vec<SqlType>,
     pub locks: Vec<BoundRowLock>,
-    pub limit: Option<Expr>,
-    pub offset: Option<Expr>,
+    pub limit: Option<RowCount>,
+    pub offset: Option<RowCount>,
+}
+
+impl BoundLocking {
+    /// Its plan, and those of its counts.
+    pub(crate) fn plans(&mut self) -> impl Iterator<Item = &mut LogicalPlan> {
+        let counts = self.limit.iter_mut().chain(&mut self.offset).filter_map(|count| match count {
+            RowCount::Value(_) => None,
+            RowCount::Query(plan) => Some(plan),
+        });
+        counts.chain([&mut self.plan])
+    }
+}
+
+/// LIMIT or OFFSET of a locking query: a bigint, known before the first row is locked.
+#[derive(Clone, Debug)]
+pub enum RowCount {
+    /// Of constants and parameters.
+    Value(Expr),
+    /// With subqueries or users' functions: a plan of one row and one column.
+    Query(LogicalPlan),
 }
 
 impl BoundStatement {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use common::types::SqlType;
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::{LogicalPlan, TableScan, TableSource};
 
@@ -35,13 +35,25 @@ impl TableSource for GivenRows {
     }
 }
 
+/// Whether a plan reads the rows of this name, be it in a subquery.
+pub(crate) fn reads(plan: &LogicalPlan, name: &str) -> bool {
+    let mut is_read = false;
+    _ = plan.apply_with_subqueries(|node| {
+        is_read |= name_of(node) == Some(name);
+        Ok(TreeNodeRecursion::Continue)
+    });
+    is_read
+}
+
+fn name_of(node: &LogicalPlan) -> Option<&str> {
+    let LogicalPlan::TableScan(scan) = node else { return None };
+    scan.source.downcast_ref::<GivenRows>().map(|rows| rows.name.as_str())
+}
+
 /// The plan with the rows themselves in place of what stands for them.
 pub fn fill_in(plan: &LogicalPlan, given: &HashMap<String, Arc<dyn TableSource>>) -> Result<LogicalPlan> {
     let filled = plan.clone().transform_up_with_subqueries(|node| {
-        let found = match &node {
-            LogicalPlan::TableScan(scan) => scan.source.downcast_ref::<GivenRows>().and_then(|rows| given.get(&rows.name)),
-            _ => None,
-        };
+        let found = name_of(&node).and_then(|name| given.get(name));
         Ok(match (found.map(Arc::clone), node) {
             (Some(source), LogicalPlan::TableScan(scan)) => Transformed::yes(LogicalPlan::TableScan(TableScan { source, ..scan })),
             (_, node) => Transformed::no(node),

@@ -27,10 +27,10 @@ use datafusion::logical_expr::{Expr, LogicalPlan, TableScanBuilder};
 use futures::StreamExt;
 use rpc::worker_api::{LockMode, LockedRow, WaitLimit};
 use sql::LockedRows;
-use sql::bound::{BoundCursor, BoundLocking, BoundRowLock, BoundStatement, LockPolicy, ROW_IDENTITY, RowLockStrength};
+use sql::bound::{BoundCursor, BoundLocking, BoundRowLock, BoundStatement, LockPolicy, ROW_IDENTITY, RowCount, RowLockStrength};
 
 use crate::execute::lock_rows::try_lock_tree_rows;
-use crate::execute::query::{run_plan, statement_context};
+use crate::execute::query::{collect_rows, run_plan, statement_context};
 use crate::execute::transaction_control::end_implicit;
 use crate::isolation::concurrent_change;
 use crate::prepared::Prepared;
@@ -125,7 +125,8 @@ async fn run(session: &mut Session, prepared: &Arc<Prepared>, parameters: &[Datu
     let mut results: Vec<Arc<MemTable>> = Vec::with_capacity(prepared.bound.locking.len());
     for locking in &prepared.bound.locking {
         let plan = filled(locking.plan.clone(), &results)?;
-        let batches = Box::pin(Locking::new(session, prepared, locking, parameters)?.run(session, prepared, &plan, parameters)).await?;
+        let query = Box::pin(Locking::new(session, prepared, locking, parameters, &results)).await?;
+        let batches = Box::pin(query.run(session, prepared, &plan, parameters)).await?;
         results.push(Arc::new(result_table(&plan, locking.types.len(), batches)?));
     }
     let mut statement = prepared.bound.statement.clone();
@@ -212,22 +213,20 @@ struct Pass {
 }
 
 impl<'a> Locking<'a> {
-    fn new(session: &Session, prepared: &Prepared, bound: &'a BoundLocking, parameters: &[Datum]) -> Result<Self, Report> {
+    /// `before`: the rows of the locking queries that have run.
+    async fn new(
+        session: &mut Session,
+        prepared: &Arc<Prepared>,
+        bound: &'a BoundLocking,
+        parameters: &[Datum],
+        before: &[Arc<MemTable>],
+    ) -> Result<Self, Report> {
+        let offset = row_count(session, prepared, bound.offset.as_ref(), parameters, before).await?;
+        let offset = not_negative(&offset, "OFFSET", SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE)?.unwrap_or(0);
+        let wanted = row_count(session, prepared, bound.limit.as_ref(), parameters, before).await?;
+        let wanted = not_negative(&wanted, "LIMIT", SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE)?;
         let settings = session.expression_settings();
         let target = |lock: &'a BoundRowLock| Ok((lock, prepared.view.target_tree(lock.relation, &[], &settings)?));
-        let count = |expr: &Option<Expr>, what: &str, state: SqlState| -> Result<Option<usize>, Report> {
-            let Some(expr) = expr else { return Ok(None) };
-            let compiled = RowExpression::compile(expr, &[], &prepared.bound.parameters, Scalar::Int8.into(), &settings)?;
-            match compiled.evaluate(&[], parameters)? {
-                Datum::Int8(count) => match usize::try_from(count) {
-                    Ok(count) => Ok(Some(count)),
-                    Err(_) => Err(Report::new(state, format!("{what} must not be negative"))),
-                },
-                _ => Ok(None),
-            }
-        };
-        let offset = count(&bound.offset, "OFFSET", SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE)?.unwrap_or(0);
-        let wanted = count(&bound.limit, "LIMIT", SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE)?;
         let locks = bound.locks.iter().map(target).collect::<Result<_, Report>>()?;
         Ok(Self { locks, width: bound.types.len(), offset, wanted })
     }
@@ -331,6 +330,33 @@ impl<'a> Locking<'a> {
         }
         Ok(keep.into())
     }
+}
+
+/// The value of LIMIT or OFFSET; NULL if there is none.
+async fn row_count(
+    session: &mut Session,
+    prepared: &Arc<Prepared>,
+    count: Option<&RowCount>,
+    parameters: &[Datum],
+    before: &[Arc<MemTable>],
+) -> Result<Datum, Report> {
+    let (types, ty) = (&prepared.bound.parameters, Scalar::Int8.into());
+    match count {
+        None => Ok(Datum::Null),
+        Some(RowCount::Value(expr)) => {
+            RowExpression::compile(expr, &[], types, ty, &session.expression_settings())?.evaluate(&[], parameters)
+        }
+        Some(RowCount::Query(plan)) => {
+            let context = statement_context(session, &prepared.view).await?;
+            let stream = run_plan(session, &context, &filled(plan.clone(), before)?, types, parameters).await?;
+            Ok(collect_rows(stream, &[ty], ROWS_BYTES_MAX).await?.into_iter().flatten().next().unwrap_or(Datum::Null))
+        }
+    }
+}
+
+fn not_negative(count: &Datum, clause: &str, state: SqlState) -> Result<Option<usize>, Report> {
+    let Datum::Int8(count) = *count else { return Ok(None) };
+    usize::try_from(count).map(Some).map_err(|_| Report::new(state, format!("{clause} must not be negative")))
 }
 
 fn mode_of(strength: RowLockStrength) -> LockMode {

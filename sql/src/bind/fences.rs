@@ -28,7 +28,7 @@ impl Binder<'_> {
         if !self.has_fences.get() {
             return Ok(());
         }
-        locking.iter_mut().try_for_each(|locking| settle(&mut locking.plan))?;
+        locking.iter_mut().flat_map(BoundLocking::plans).try_for_each(settle)?;
         statement.for_each_plan(&mut settle)
     }
 }

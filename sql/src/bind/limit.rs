@@ -24,27 +24,32 @@ use crate::error::{BindError, Result};
 impl Binder<'_> {
     /// LIMIT, OFFSET, FETCH FIRST.
     pub(super) fn limit(&self, relation: Relation, query: &Query, env: &Environment<'_>) -> Result<Relation> {
-        if matches!(query.limit_clause, Some(LimitClause::OffsetCommaLimit { .. })) {
-            let report = Report::new(SqlState::SYNTAX_ERROR, "LIMIT #,# syntax is not supported");
-            return Err(report.with_hint("Use separate LIMIT and OFFSET clauses.").into());
-        }
-        let [offset, limit] = counts(query)?;
-        let with_ties = query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties);
-        if with_ties && limit.is_none() {
-            let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
-            return Err(BindError::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, message));
-        }
-        if limit.is_none() && offset.is_none() {
+        let [skip, fetch] = self.row_counts(query, env)?;
+        if fetch.is_none() && skip.is_none() {
             return Ok(relation);
         }
-        let skip = offset.map(|tree| self.row_count(&tree, env, "OFFSET")).transpose()?;
-        let fetch = limit.map(|tree| self.row_count(&tree, env, "LIMIT")).transpose()?;
+        let with_ties = has_ties(query);
         let is_computed = |count: &Option<Expr>| count.as_ref().is_some_and(|e| super::needs_plan(e) || e.contains_outer());
         if with_ties || is_computed(&fetch) || is_computed(&skip) {
             return self.limit_by_number(relation, fetch, skip, with_ties);
         }
         let plan = LogicalPlan::Limit(Limit { skip: skip.map(Box::new), fetch: fetch.map(Box::new), input: Arc::new(relation.plan) });
         Ok(Relation { plan, columns: relation.columns })
+    }
+
+    /// OFFSET and LIMIT of a query, as bigints.
+    pub(super) fn row_counts(&self, query: &Query, env: &Environment<'_>) -> Result<[Option<Expr>; 2]> {
+        if matches!(query.limit_clause, Some(LimitClause::OffsetCommaLimit { .. })) {
+            let report = Report::new(SqlState::SYNTAX_ERROR, "LIMIT #,# syntax is not supported");
+            return Err(report.with_hint("Use separate LIMIT and OFFSET clauses.").into());
+        }
+        let [offset, limit] = counts(query)?;
+        if has_ties(query) && limit.is_none() {
+            let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
+            return Err(BindError::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, message));
+        }
+        let bound = |count: Option<Cow<'_, Tree>>, clause| count.map(|tree| self.row_count(&tree, env, clause)).transpose();
+        Ok([bound(offset, "OFFSET")?, bound(limit, "LIMIT")?])
     }
 
     /// OFFSET and LIMIT see the columns of their own SELECT, which is `env`'s, and may not name them.
@@ -93,7 +98,7 @@ impl Binder<'_> {
         self.project(sorted(plan, order), columns)
     }
 
-    pub(crate) fn row_count(&self, tree: &Tree, env: &Environment<'_>, what: &str) -> Result<Expr> {
+    fn row_count(&self, tree: &Tree, env: &Environment<'_>, what: &str) -> Result<Expr> {
         let bound = self.expression(tree, env)?;
         let cast = resolve::cast(&self.cx(), bound, Scalar::Int8.into(), CastContext::Assignment);
         let cast = cast.map_err(|error| match error {
@@ -111,6 +116,11 @@ impl Binder<'_> {
         }
         Ok(cast.expr)
     }
+}
+
+/// FETCH FIRST … WITH TIES.
+pub(super) fn has_ties(query: &Query) -> bool {
+    query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties)
 }
 
 /// How many rows a query skips, and how many it gives; NULL says nothing.

@@ -15,19 +15,22 @@ use datafusion::logical_expr::{Expr, LogicalPlan, TableScanBuilder, TableSource}
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{
-    Distinct, GroupByExpr, Ident, JoinOperator, LimitClause, LockClause, NonBlock, ObjectName, Query, Select, SetExpr, TableAlias,
-    TableFactor, TableWithJoins,
+    Distinct, GroupByExpr, Ident, JoinOperator, LockClause, NonBlock, ObjectName, Query, Select, SetExpr, TableAlias, TableFactor,
+    TableWithJoins,
 };
 
 use super::Binder;
 use super::change::RowIdentity;
 use super::ctes::Ctes;
 use super::environment::Environment;
-use super::relation::{Output, Relation};
+use super::limit::has_ties;
+use super::outer_references::{is_correlated, refers_to};
+use super::relation::{Output, Relation, one_row};
 use super::scope::{Scope, ScopeTable, folded};
 use crate::accesses::AccessKind;
-use crate::bound::{BoundLocking, BoundRowLock, LockPolicy, ROW_IDENTITY, RowLockStrength};
+use crate::bound::{BoundLocking, BoundRowLock, LockPolicy, ROW_IDENTITY, RowCount, RowLockStrength};
 use crate::error::{BindError, Result};
+use crate::given_rows;
 use crate::row_lock_syntax::{self, RowLockClause};
 use crate::schema::{ROW_KEY, ROW_VERSION, TABLE_OID};
 
@@ -114,23 +117,13 @@ impl Binder<'_> {
         self.locks_rows.set(before);
         self.locked_names.replace(names);
         let mut relation = bound?;
-        if super::outer_references::is_correlated(&relation.plan) {
+        let [mut offset, mut limit] = self.row_counts(query, &env)?;
+        let is_outer = |count: &Expr| refers_to(count, |_| true);
+        if is_correlated(&relation.plan) || offset.iter().chain(&limit).any(is_outer) {
             return Err(BindError::unsupported(format!("FOR {first} in a correlated subquery")));
         }
-        let (limit, offset) = match &query.limit_clause {
-            None => (None, None),
-            Some(LimitClause::LimitOffset { limit, offset, .. }) => (limit.as_ref(), offset.as_ref().map(|o| &o.value)),
-            Some(LimitClause::OffsetCommaLimit { .. }) => {
-                return Err(BindError::new(SqlState::SYNTAX_ERROR, "LIMIT #,# syntax is not supported"));
-            }
-        };
-        let mut limit = limit.map(|tree| self.row_count(tree, &env, "LIMIT")).transpose()?;
-        let mut offset = offset.map(|tree| self.row_count(tree, &env, "OFFSET")).transpose()?;
-        if let Some(fetch) = &query.fetch {
-            limit = Some(self.row_count(crate::fetch_syntax::quantity(fetch)?.as_ref(), &env, "LIMIT")?);
-            if fetch.with_ties {
-                relation = self.limit_by_number(relation, limit.take(), offset.take(), true)?;
-            }
+        if has_ties(query) {
+            relation = self.limit_by_number(relation, limit.take(), offset.take(), true)?;
         }
         relation.columns.truncate(relation.columns.len() - ROW_IDENTITY * locks.len());
         self.place_locked_rows(relation, locks, limit, offset)
@@ -150,6 +143,13 @@ impl Binder<'_> {
         limit: Option<Expr>,
         offset: Option<Expr>,
     ) -> Result<Relation> {
+        let computed = |count: Expr| -> Result<RowCount> {
+            Ok(match super::needs_plan(&count) {
+                true => RowCount::Query(self.only_column(one_row(), TypedExpr::new(count, Scalar::Int8))?.plan),
+                false => RowCount::Value(count),
+            })
+        };
+        let (limit, offset) = (limit.map(computed).transpose()?, offset.map(computed).transpose()?);
         let count = relation.columns.len();
         let fields: Vec<Field> =
             relation.plan.schema().fields().iter().take(count).map(|f| Field::new(f.name(), f.data_type().clone(), true)).collect();
@@ -157,7 +157,11 @@ impl Binder<'_> {
         let mut locking = self.locking.borrow_mut();
         let source = Arc::new(LockedRows { number: locking.len(), schema: Arc::clone(&schema) });
         let types: Vec<SqlType> = relation.columns.iter().map(|c| c.value.ty).collect();
-        locking.push(BoundLocking { plan: relation.plan, types, locks, limit, offset });
+        let mut query = BoundLocking { plan: relation.plan, types, locks, limit, offset };
+        if query.plans().any(|plan| self.parts.borrow().iter().any(|part| given_rows::reads(plan, &part.rows))) {
+            return Err(BindError::unsupported("a locking clause in a query that reads a change in WITH, or a volatile WITH query twice,"));
+        }
+        locking.push(query);
         let alias = TableReference::bare(self.unique("l"));
         let scan = TableScanBuilder::new(alias.clone(), source).build()?;
         let columns = relation.columns.into_iter().zip(schema.fields()).map(|(output, field)| {

@@ -4,7 +4,7 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::Expr;
 use functions::resolve;
-use sqlparser::ast::{Assignment, Distinct, Expr as Tree, GroupByExpr, LimitClause, Query, Select, SetExpr, TableFactor};
+use sqlparser::ast::{Assignment, Distinct, Expr as Tree, GroupByExpr, Query, Select, SetExpr, TableFactor};
 
 use super::Binder;
 use super::environment::Environment;
@@ -50,13 +50,7 @@ impl Binder<'_> {
                 order_by.push((at, descending, nulls_first));
             }
         }
-        let (limit, offset) = match &query.limit_clause {
-            None => (None, None),
-            Some(LimitClause::LimitOffset { limit, offset, .. }) => (limit.as_ref(), offset.as_ref().map(|o| &o.value)),
-            Some(LimitClause::OffsetCommaLimit { .. }) => return Ok(None),
-        };
-        let count = |tree: Option<&Tree>, what| tree.map(|tree| self.row_count(tree, &env, what)).transpose();
-        let (Ok(limit), Ok(offset)) = (count(limit, "LIMIT"), count(offset, "OFFSET")) else { return Ok(None) };
+        let Ok([offset, limit]) = self.row_counts(query, &env) else { return Ok(None) };
         let in_partitions = info.tree.is_some();
         Ok(Some(SimpleSelect { relation: info.oid, in_partitions, filter, outputs: values, order_by, limit, offset }))
     }
