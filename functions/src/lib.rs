@@ -41,6 +41,7 @@ mod resolution;
 pub mod resolve;
 pub mod routines;
 mod row_counts;
+mod samples;
 mod set_returning;
 pub mod typed_expr;
 mod windows;

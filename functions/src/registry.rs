@@ -50,6 +50,7 @@ fn all() -> Vec<Definition> {
         crate::arrays::definitions(),
         crate::conditional::definitions(),
         crate::row_counts::definitions(),
+        crate::samples::definitions(),
         crate::aggregates::float_extremes::definitions(),
         crate::operators_compare::definitions(),
         crate::operators_arithmetic::definitions(),

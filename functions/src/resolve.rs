@@ -17,6 +17,7 @@ pub use crate::literals::{
 };
 pub use crate::named_arguments::arrange as arrange_named_arguments;
 pub use crate::row_counts::row_count;
+pub use crate::samples::{sample_percentage, sample_seed};
 pub use crate::set_returning::{SetReturning, is_set_returning, ordinality, set_of_one, set_returning};
 pub use crate::windows::{Exclusion, FrameEnd, FrameUnits, SoughtFrame, WindowCall, is_window, window};
 

@@ -5,6 +5,7 @@
 //! | `ROWS FROM (f(), g() AS (a int))` | a call of [`ROWS_FROM`] with `f()` and `(SELECT * FROM g() AS (a int))` |
 //! | `CAST(x AS t)`, `EXTRACT(…)` and the like | the only function of a ROWS FROM |
 //! | `a LEFT JOIN b CROSS JOIN c ON …` | `a LEFT JOIN (b CROSS JOIN c) ON …` |
+//! | `t TABLESAMPLE …` | see [`crate::sample_syntax`] |
 
 use sqlparser::keywords::Keyword as K;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -13,6 +14,9 @@ use crate::token_cursor::significant;
 
 /// The function that stands for ROWS FROM: its arguments are the functions.
 pub(crate) const ROWS_FROM: &str = "\u{1}rows from";
+
+/// Where how many tokens give way to which.
+pub(crate) type Edit = (usize, usize, Vec<Token>);
 
 /// What is known within one pair of brackets. Places count the tokens that are no blanks.
 #[derive(Default)]
@@ -40,12 +44,12 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     edits.sort_by_key(|(at, ..)| std::cmp::Reverse(*at));
     for (at, replaced, new) in edits {
         let (start, span) = (places[at], tokens[places[at]].span);
-        tokens.splice(start..places[at + replaced], new.into_iter().map(|token| TokenWithSpan { token, span }));
+        let end = places.get(at + replaced).copied().unwrap_or(tokens.len());
+        tokens.splice(start..end, new.into_iter().map(|token| TokenWithSpan { token, span }));
     }
 }
 
-/// Where how many tokens give way to which.
-fn edits(tokens: &[&Token]) -> Vec<(usize, usize, Vec<Token>)> {
+fn edits(tokens: &[&Token]) -> Vec<Edit> {
     let keyword = |at: usize| if let Some(Token::Word(word)) = tokens.get(at) { word.keyword } else { K::NoKeyword };
     let opens = |at: usize| tokens.get(at) == Some(&&Token::LParen);
     let rows_from = || Token::make_word(ROWS_FROM, Some('"'));
@@ -86,6 +90,7 @@ fn edits(tokens: &[&Token]) -> Vec<(usize, usize, Vec<Token>)> {
                 edits.push((at, 0, vec![rows_from(), Token::LParen]));
                 level.closes_twice = Some(at + 1);
             }
+            (_, K::TABLESAMPLE) if level.in_from => edits.extend(crate::sample_syntax::edits(tokens, at + 1).into_iter().flatten()),
             (_, K::CROSS | K::NATURAL) => level.is_natural = level.in_from,
             (_, K::JOIN) if level.in_from => {
                 level.item = Some(at + 1);

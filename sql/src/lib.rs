@@ -56,6 +56,7 @@ pub mod rewrites;
 pub mod role_syntax;
 pub mod routine_syntax;
 mod row_lock_syntax;
+mod sample_syntax;
 pub mod schema;
 mod search_cycle;
 pub mod sequence_syntax;

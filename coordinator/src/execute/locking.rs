@@ -27,7 +27,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, TableScanBuilder};
 use futures::StreamExt;
 use rpc::worker_api::{LockMode, LockedRow, WaitLimit};
 use sql::LockedRows;
-use sql::bound::{BoundCursor, BoundLocking, BoundRowLock, BoundStatement, LockPolicy, ROW_IDENTITY, RowCount, RowLockStrength};
+use sql::bound::{BoundLocking, BoundRowLock, BoundStatement, LockPolicy, ROW_IDENTITY, RowCount, RowLockStrength};
 
 use crate::execute::lock_rows::try_lock_tree_rows;
 use crate::execute::query::{collect_rows, run_plan, statement_context};
@@ -80,15 +80,14 @@ async fn explain(session: &mut Session, prepared: &Arc<Prepared>, parameters: &[
     for locking in &prepared.bound.locking {
         let plan = filled(locking.plan.clone(), &results)?;
         results.push(Arc::new(result_table(&plan, locking.types.len(), Vec::new())?));
-        for shown in plans_of(&mut statement) {
+        statement.for_each_plan(&mut |shown| {
             if is_scan_of(shown, results.len() - 1) {
                 *shown = plan.clone();
             }
-        }
+            Ok::<_, Report>(())
+        })?;
     }
-    for plan in plans_of(&mut statement) {
-        *plan = filled(std::mem::take(plan), &results)?;
-    }
+    fill(&mut statement, &results)?;
     let filled = Arc::new(prepared.with_statement(statement));
     Box::pin(super::execute_bound(session, &filled, parameters)).await
 }
@@ -130,38 +129,17 @@ async fn run(session: &mut Session, prepared: &Arc<Prepared>, parameters: &[Datu
         results.push(Arc::new(result_table(&plan, locking.types.len(), batches)?));
     }
     let mut statement = prepared.bound.statement.clone();
-    for plan in plans_of(&mut statement) {
-        *plan = filled(std::mem::take(plan), &results)?;
-    }
+    fill(&mut statement, &results)?;
     let filled = Arc::new(prepared.with_statement(statement));
     Box::pin(super::execute_bound(session, &filled, parameters)).await
 }
 
-fn plans_of(statement: &mut BoundStatement) -> Vec<&mut LogicalPlan> {
-    match statement {
-        BoundStatement::Query { query, .. } => vec![&mut query.plan],
-        BoundStatement::Insert(insert) => vec![&mut insert.source],
-        BoundStatement::Update(update) => vec![&mut update.source],
-        BoundStatement::Delete(delete) => vec![&mut delete.source],
-        BoundStatement::Merge(merge) => vec![&mut merge.source],
-        BoundStatement::Parts(bound) => {
-            let parts = bound.parts.iter_mut().flat_map(|part| plans_of(&mut part.statement));
-            parts.chain(plans_of(&mut bound.main)).collect()
-        }
-        BoundStatement::Explain { statement, .. } => plans_of(statement),
-        BoundStatement::Cursor(cursor) => match cursor.as_mut() {
-            BoundCursor::Declare(declare) => plans_of(&mut declare.statement),
-            BoundCursor::Fetch { .. } | BoundCursor::Close(_) => Vec::new(),
-        },
-        BoundStatement::Maintenance(_)
-        | BoundStatement::Object(_)
-        | BoundStatement::Routine(_)
-        | BoundStatement::Call(_)
-        | BoundStatement::Database(_)
-        | BoundStatement::TwoPhase(_)
-        | BoundStatement::Utility(_)
-        | BoundStatement::Empty => Vec::new(),
-    }
+/// Puts the rows of the locking queries in their places in a statement.
+fn fill(statement: &mut BoundStatement, results: &[Arc<MemTable>]) -> Result<(), Report> {
+    statement.for_each_plan(&mut |plan| {
+        *plan = filled(std::mem::take(plan), results)?;
+        Ok(())
+    })
 }
 
 /// The plan with the rows of the locking queries that have run in their places.

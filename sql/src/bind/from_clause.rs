@@ -12,7 +12,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, TableScanBuilder};
 use functions::collation::Derivation;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{ObjectName, Query, SetExpr, TableAlias, TableFactor, TableSampleKind, TableWithJoins};
+use sqlparser::ast::{ObjectName, Query, SetExpr, TableAlias, TableFactor, TableWithJoins};
 
 use super::Binder;
 use super::ctes::Ctes;
@@ -59,9 +59,7 @@ impl Binder<'_> {
             TableFactor::Table { name, alias, args: None, sample, .. } if !super::sets::is_bare(name) => {
                 let source = self.named(name, alias.as_ref(), outer, ctes)?;
                 match sample {
-                    Some(TableSampleKind::BeforeTableAlias(sample) | TableSampleKind::AfterTableAlias(sample)) => {
-                        self.sampled(source, sample, (outer, ctes))
-                    }
+                    Some(sample) => self.sampled(source, sample, (outer, ctes)),
                     None => Ok(source),
                 }
             }

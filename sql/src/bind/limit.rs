@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use common::error::Report;
 use common::sqlstate::SqlState;
-use common::types::Scalar;
+use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::{Expr, Limit, LogicalPlan, lit};
 use functions::context::CastContext;
 use functions::error::FunctionError;
 use functions::resolve::{self, SortKey};
+use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{Expr as Tree, LimitClause, Query, Value};
 
 use super::Binder;
@@ -98,23 +99,33 @@ impl Binder<'_> {
         self.project(sorted(plan, order), columns)
     }
 
-    fn row_count(&self, tree: &Tree, env: &Environment<'_>, what: &str) -> Result<Expr> {
-        let bound = self.expression(tree, env)?;
-        let cast = resolve::cast(&self.cx(), bound, Scalar::Int8.into(), CastContext::Assignment);
+    fn row_count(&self, tree: &Tree, env: &Environment<'_>, clause: &str) -> Result<Expr> {
+        let count = resolve::row_count(self.clause_argument(tree, env, Scalar::Int8, clause)?, clause)?;
+        Ok(self.once(count)?.expr)
+    }
+
+    /// What a clause such as LIMIT is given, cast as in an assignment.
+    pub(super) fn clause_argument(&self, tree: &Tree, env: &Environment<'_>, ty: Scalar, clause: &str) -> Result<TypedExpr> {
+        let ty = SqlType::from(ty);
+        let cast = resolve::cast(&self.cx(), self.expression(tree, env)?, ty, CastContext::Assignment);
         let cast = cast.map_err(|error| match error {
             FunctionError::CannotCast { from, .. } => BindError::new(
                 SqlState::DATATYPE_MISMATCH,
-                format!("argument of {what} must be type bigint, not type {}", from.plain_name()),
+                format!("argument of {clause} must be type {}, not type {}", ty.plain_name(), from.plain_name()),
             ),
             other => other.into(),
         });
-        let cast = resolve::row_count(cast.map_err(|error| self.at_beginning(tree, error))?, what)?;
-        if cast.expr.is_volatile() {
-            // Once, and not for each row.
-            let once = self.only_column(super::relation::one_row(), cast)?;
-            return Ok(Expr::ScalarSubquery(super::outer_references::as_subquery(once.plan)));
+        cast.map_err(|error| self.at_beginning(tree, error))
+    }
+
+    /// A value that is computed once, and not for each row, though it is volatile.
+    pub(super) fn once(&self, value: TypedExpr) -> Result<TypedExpr> {
+        if !value.expr.is_volatile() {
+            return Ok(value);
         }
-        Ok(cast.expr)
+        let ty = value.ty;
+        let query = self.only_column(super::relation::one_row(), value)?;
+        Ok(TypedExpr::new(Expr::ScalarSubquery(super::outer_references::as_subquery(query.plan)), ty))
     }
 }
 

@@ -215,6 +215,9 @@ impl Binder<'_> {
         let scope = Scope::default();
         let env = Environment::new(&scope, None, None, "CALL arguments");
         let given = self.given_arguments(function, &env)?;
+        if given.positional.iter().any(|arg| functions::effects::has_subquery(&arg.expr)) {
+            return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in CALL argument"));
+        }
         let routines = self.routines(&function.name)?;
         let call = if routines.is_empty() { None } else { self.routine_call(&routines, &function.name, &given, None)? };
         let Some(call) = call else {

@@ -5,10 +5,9 @@ use common::sqlstate::SqlState;
 use common::types::Scalar;
 use datafusion::common::Column;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{TableSample, TableSampleMethod};
+use sqlparser::ast::{Expr as Tree, TableSampleKind};
 
 use super::Binder;
 use super::ctes::Ctes;
@@ -17,6 +16,7 @@ use super::from_clause::Source;
 use super::relation::filter;
 use super::scope::Scope;
 use crate::error::{BindError, Result};
+use crate::sample_syntax::{self, Sample};
 use crate::schema::ROW_KEY;
 
 /// Hexadecimal digits of a row's hash that decide.
@@ -26,7 +26,7 @@ impl Binder<'_> {
     pub(crate) fn sampled(
         &self,
         source: Source,
-        sample: &TableSample,
+        sample: &TableSampleKind,
         (outer, ctes): (Option<&Environment<'_>>, Option<&Ctes<'_>>),
     ) -> Result<Source> {
         let row = source.scope.tables.first().and_then(|table| table.row.as_ref());
@@ -40,28 +40,25 @@ impl Binder<'_> {
                 "TABLESAMPLE clause can only be applied to tables and materialized views",
             ));
         };
-        let (Some(TableSampleMethod::Bernoulli | TableSampleMethod::System), Some(quantity)) = (&sample.name, &sample.quantity) else {
-            let written = sample.to_string().to_ascii_lowercase();
-            let method = written.split([' ', '(']).nth(1).unwrap_or_default();
+        let Sample { method, arguments, seed } = written(sample)?;
+        if !matches!(method.as_str(), "bernoulli" | "system") {
             return Err(BindError::new(SqlState::UNDEFINED_OBJECT, format!("tablesample method {method} does not exist")));
+        }
+        let [percent] = arguments[..] else {
+            let message = format!("tablesample method {method} requires 1 argument, not {}", arguments.len());
+            return Err(BindError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, message));
         };
         let cx = self.cx();
         let scope = Scope::default();
-        let env = Environment::new(&scope, outer, ctes, "TABLESAMPLE");
-        let percent = resolve::cast(&cx, self.expression(&quantity.value, &env)?, Scalar::Float4.into(), CastContext::Assignment)?;
-        match resolve::constant(&percent.expr, percent.ty) {
-            Some(Datum::Float4(value)) if !(0.0..=100.0).contains(&value) => return Err(percentage()),
-            Some(Datum::Null) => {
-                return Err(BindError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, "TABLESAMPLE parameter cannot be null"));
-            }
-            _ => {}
-        }
-        let chance = match &sample.seed {
+        let env = Environment::new(&scope, outer, ctes, "functions in FROM");
+        let argument = |tree: &Tree, ty, clause| self.clause_argument(tree, &env, ty, clause);
+        let percent = self.once(resolve::sample_percentage(argument(percent, Scalar::Float4, "TABLESAMPLE")?))?;
+        let chance = match seed {
             None => resolve::call(&cx, "random", Vec::new(), false)?,
             Some(seed) => {
                 let key = TypedExpr::new(Expr::Column(Column::new(Some(scanned), ROW_KEY)), Scalar::Bytea);
-                let seed = self.cast_to(self.cast_to(self.literal(&seed.value.value)?, Scalar::Float8.into())?, Scalar::Text.into())?;
-                self.chance_of(key, seed)?
+                let seed = self.once(resolve::sample_seed(argument(seed, Scalar::Float8, "REPEATABLE")?))?;
+                self.chance_of(key, self.cast_to(seed, Scalar::Text.into())?)?
             }
         };
         let hundred = resolve::literal(&Datum::Float8(100.0), Scalar::Float8.into());
@@ -81,24 +78,18 @@ impl Binder<'_> {
         let digits = resolve::call(&cx, "substr", vec![hash, number(1), number(DIGITS)], false)?;
         let padded = resolve::binary_operator(&cx, "||", text("0"), digits)?;
         let bytes = resolve::call(&cx, "decode", vec![padded, text("hex")], false)?;
-        let mut sum: Option<TypedExpr> = None;
+        let float = |value: f64| resolve::literal(&Datum::Float8(value), Scalar::Float8.into());
+        let mut sum = float(0.0);
         for at in 0..4 {
             let byte = resolve::call(&cx, "get_byte", vec![bytes.clone(), number(at)], false)?;
-            let byte = resolve::cast(&cx, byte, Scalar::Float8.into(), CastContext::Implicit)?;
-            sum = Some(match sum {
-                None => byte,
-                Some(before) => {
-                    let base = resolve::literal(&Datum::Float8(256.0), Scalar::Float8.into());
-                    resolve::binary_operator(&cx, "+", resolve::binary_operator(&cx, "*", before, base)?, byte)?
-                }
-            });
+            sum = resolve::binary_operator(&cx, "+", resolve::binary_operator(&cx, "*", sum, float(256.0))?, byte)?;
         }
-        let whole = resolve::literal(&Datum::Float8(16f64.powi(DIGITS)), Scalar::Float8.into());
-        let sum = sum.ok_or_else(percentage)?;
+        let whole = float(16f64.powi(DIGITS));
         Ok(resolve::binary_operator(&cx, "/", sum, whole)?)
     }
 }
 
-fn percentage() -> BindError {
-    BindError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, "sample percentage must be between 0 and 100")
+/// The clause in its parts.
+pub(super) fn written(sample: &TableSampleKind) -> Result<Sample<'_>> {
+    sample_syntax::read(sample).ok_or_else(|| BindError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"TABLESAMPLE\""))
 }

@@ -458,7 +458,8 @@ pub(crate) fn window_plan(plan: LogicalPlan, windows: Vec<Expr>) -> Result<Logic
     Ok(plan)
 }
 
-/// Calls over one window, of which the volatile keys are columns of the plan: the sort and the window would each compute them for themselves.
+/// Calls over one window, of which the keys that are volatile or have subqueries are columns of the plan: the sort and the window would each
+/// compute them for themselves, and not know them for the same.
 fn with_drawn_keys(mut plan: LogicalPlan, calls: Vec<Expr>) -> Result<(LogicalPlan, Vec<Expr>)> {
     let width = plan.schema().fields().len();
     let mut changed = Vec::with_capacity(calls.len());
@@ -467,7 +468,7 @@ fn with_drawn_keys(mut plan: LogicalPlan, calls: Vec<Expr>) -> Result<(LogicalPl
         let Expr::WindowFunction(window) = &mut bare else { return Err(Report::internal("a window has no window function").into()) };
         let keys = window.params.partition_by.iter_mut().chain(window.params.order_by.iter_mut().map(|key| &mut key.expr));
         let mut drawn = Vec::new();
-        for (at, key) in keys.filter(|key| key.is_volatile()).enumerate() {
+        for (at, key) in keys.filter(|key| key.is_volatile() || functions::effects::has_subquery(key)).enumerate() {
             let column = Column::from_name(super::plan_name("", &format!("drawn{}", width + at)));
             let value = std::mem::replace(key, Expr::Column(column.clone()));
             drawn.push((value.clone(), key.clone()));

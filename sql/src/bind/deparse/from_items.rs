@@ -143,9 +143,8 @@ impl Writer<'_, '_> {
                 if alias.as_ref().is_some_and(|alias| !alias.columns.is_empty()) && columns != item.columns {
                     text.push_str(&format!("({})", item.columns.join(", ")));
                 }
-                if let Some(TableSampleKind::BeforeTableAlias(sample) | TableSampleKind::AfterTableAlias(sample)) = sample {
-                    let words = sample.to_string().replacen("BERNOULLI", "bernoulli", 1).replacen("SYSTEM", "system", 1);
-                    text.push_str(&format!(" {words}"));
+                if let Some(sample) = sample {
+                    text.push_str(&self.sample(sample, level, base)?);
                 }
                 Ok(text)
             }
@@ -159,6 +158,14 @@ impl Writer<'_, '_> {
             }
             other => self.function_item(other, item, level, base),
         }
+    }
+
+    fn sample(&self, sample: &TableSampleKind, level: &Level<'_>, base: usize) -> Result<String> {
+        let sample = crate::bind::sample::written(sample)?;
+        let text = |tree: &sqlparser::ast::Expr| Ok(self.expression(tree, level, base)?.text);
+        let arguments = sample.arguments.into_iter().map(text).collect::<Result<Vec<_>>>()?.join(", ");
+        let seed = sample.seed.map(text).transpose()?.map(|seed| format!(" REPEATABLE ({seed})"));
+        Ok(format!(" TABLESAMPLE {} ({arguments}){}", sample.method, seed.unwrap_or_default()))
     }
 
     fn function_item(&self, factor: &TableFactor, item: &Item, level: &Level<'_>, base: usize) -> Result<String> {
