@@ -127,7 +127,7 @@ impl CatalogState {
     }
 
     fn part(mut contents: Contents, database: Oid) -> Self {
-        retain(&mut contents, |of| of == database);
+        retain(&mut contents, |of| of == Some(database));
         Self::from_part(contents, database)
     }
 
@@ -216,9 +216,11 @@ pub struct DatabaseCopy {
 }
 
 /// Keeps what is in databases for which `is_kept` holds. Key spaces go with their tables and indexes.
-fn retain(contents: &mut Contents, is_kept: impl Fn(Oid) -> bool) {
-    let kept: HashMap<Oid, bool> = contents.schemas.values().map(|schema| (schema.oid, is_kept(schema.database))).collect();
-    let is_in = |schema: Oid| kept.get(&schema).copied().unwrap_or(false);
+///
+/// `None` is asked for the tables of a shadow whose schema only its transaction knows yet.
+fn retain(contents: &mut Contents, is_kept: impl Fn(Option<Oid>) -> bool) {
+    let databases: HashMap<Oid, Oid> = contents.schemas.values().map(|schema| (schema.oid, schema.database)).collect();
+    let is_in = |schema: Oid| is_kept(databases.get(&schema).copied());
     contents.schemas.retain(|oid, _| is_in(*oid));
     contents.tables.retain(|_, table| is_in(table.schema));
     contents.indexes.retain(|_, index| is_in(index.schema));
@@ -228,9 +230,9 @@ fn retain(contents: &mut Contents, is_kept: impl Fn(Oid) -> bool) {
     contents.collations.retain(|_, collation| is_in(collation.schema));
     contents.routines.retain(|_, routine| is_in(routine.schema));
     contents.operators.retain(|_, operator| is_in(operator.schema));
-    contents.casts.retain(|_, cast| is_kept(cast.database));
+    contents.casts.retain(|_, cast| is_kept(Some(cast.database)));
     contents.statistics.retain(|_, statistics| is_in(statistics.schema));
-    contents.default_privileges.retain(|_, said| is_kept(said.database));
+    contents.default_privileges.retain(|_, said| is_kept(Some(said.database)));
     let storages = storages(contents);
     contents.maps.retain(|relation, _| storages.contains(relation));
 }
@@ -259,7 +261,7 @@ pub(crate) fn put(next: &mut Contents, database: &Database) -> Result<(), Catalo
 pub(crate) fn drop(next: &mut Contents, database: Oid) -> Result<(), CatalogError> {
     next.databases.remove(&database).ok_or(CatalogError::MissingObject(database))?;
     let before = next.clone();
-    retain(next, |of| of != database);
+    retain(next, |of| of != Some(database));
     let kept = storages(next);
     for relation in storages(&before).into_iter().filter(|relation| !kept.contains(relation)) {
         if let Some(map) = before.maps.get(&relation) {

@@ -254,7 +254,7 @@ impl Dialect for PartitaDialect {
         };
         parser.next_token();
         let operand = parser.parse_subexpr(self.prec_value(Precedence::Caret));
-        Some(operand.map(|expr| Expr::UnaryOp { op, expr: Box::new(expr) }))
+        Some(operand.map(|operand| operator_syntax::unary(op, operand)))
     }
 }
 

@@ -104,11 +104,12 @@ fn edits(tokens: &[&Token]) -> Vec<Edit> {
                 (level.in_from, level.item) = (true, Some(at + 1));
                 level.open_joins.push((at + 1, false));
             }
-            (_, K::ON | K::USING) => {
-                if let Some((right, true)) = level.open_joins.pop() {
-                    edits.extend([(right, 0, vec![Token::LParen]), (at, 0, vec![Token::RParen])]);
-                }
-            }
+            (_, word @ (K::ON | K::USING)) => match level.open_joins.pop() {
+                Some((right, true)) => edits.extend([(right, 0, vec![Token::LParen]), (at, 0, vec![Token::RParen])]),
+                // That of DELETE.
+                None if word == K::USING => level.item = Some(at + 1),
+                _ => {}
+            },
             _ => {}
         }
     }

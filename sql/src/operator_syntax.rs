@@ -134,15 +134,25 @@ pub(crate) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Res
 /// An operator and its only operand.
 pub(crate) fn prefix(parser: &mut Parser<'_>, precedence: u8) -> Result<Expr, ParserError> {
     let name = if is_named_ahead(parser) { named(parser)?.join(".") } else { parser.next_token().token.to_string() };
-    let expr = Box::new(parser.parse_subexpr(precedence)?);
+    let operand = parser.parse_subexpr(precedence)?;
     let known = match name.as_str() {
         "~" => UnaryOperator::BitwiseNot,
         "@" => UnaryOperator::PGAbs,
         "|/" => UnaryOperator::PGSquareRoot,
         "||/" => UnaryOperator::PGCubeRoot,
-        _ => return Ok(prefixed(&[name], *expr)),
+        _ => return Ok(prefixed(&[name], operand)),
     };
-    Ok(Expr::UnaryOp { op: known, expr })
+    Ok(unary(known, operand))
+}
+
+/// An operator before its operand, which is in brackets if it begins with another: trees are kept as text, where the two would be one, and `--` a comment.
+pub(crate) fn unary(op: UnaryOperator, operand: Expr) -> Expr {
+    let mut first = &operand;
+    while let Expr::BinaryOp { left, .. } = first {
+        first = left;
+    }
+    let operand = if matches!(first, Expr::UnaryOp { .. }) { Expr::Nested(Box::new(operand)) } else { operand };
+    Expr::UnaryOp { op, expr: Box::new(operand) }
 }
 
 /// An operator by its name, in parts, before its only operand.

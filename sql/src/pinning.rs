@@ -216,6 +216,7 @@ impl VisitorMut for Names<'_> {
         if let TableFactor::Table { alias, .. }
         | TableFactor::Derived { alias, .. }
         | TableFactor::Function { alias, .. }
+        | TableFactor::UNNEST { alias, .. }
         | TableFactor::TableFunction { alias, .. } = factor
         {
             let columns = alias.iter_mut().flat_map(|alias| &mut alias.columns);
@@ -325,9 +326,11 @@ impl<'s> Attempt<'s> {
 impl VisitorMut for Attempt<'_> {
     type Break = ();
 
-    fn pre_visit_relation(&mut self, name: &mut ObjectName) -> ControlFlow<()> {
-        let forms = self.function_names(name);
-        self.attempt(name, forms);
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
+        if let TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. } = factor {
+            let forms = self.function_names(name);
+            self.attempt(name, forms);
+        }
         ControlFlow::Continue(())
     }
 

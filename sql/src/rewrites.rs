@@ -210,7 +210,8 @@ fn table_commands(tokens: &mut Vec<TokenWithSpan>) {
     while at < tokens.len() {
         let token = tokens[at].token.clone();
         let begins = match &before {
-            None | Some(Token::LParen) => true,
+            // In brackets, or behind the queries of a WITH.
+            None | Some(Token::LParen | Token::RParen) => true,
             // The source of an INSERT.
             Some(other) if is_query && keyword(other) != Keyword::INTO => true,
             Some(other) => {

@@ -1,6 +1,7 @@
 //! Forms of CREATE TABLE that `sqlparser` does not read: they are put into ones that it knows.
 //!
 //! - `CREATE TABLE t (a, b) AS …`: the columns get a type that nobody reads.
+//! - `… AS query WITH NO DATA`: the query gets brackets where `unnest` would take the WITH for its own.
 //! - `CREATE TABLE t (LIKE u INCLUDING ALL, …)`: a column of the name [`LIKE_COLUMN`], whose type is the table's name and whose modifiers are the options.
 //! - `CREATE TABLE t OF c (a WITH OPTIONS …, …)`: a column of the name [`TYPE_COLUMN`] and of the type; the others get a type that nobody reads.
 //! - `SELECT … INTO t FROM …`: CREATE TABLE t AS SELECT ….
@@ -71,35 +72,54 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     let significant: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
     let is = |at: usize, keyword| significant.get(at).is_some_and(|at| is_keyword(&tokens[*at], keyword));
     let creates = is(0, Keyword::CREATE) && (1..=3).any(|at| is(at, Keyword::TABLE));
+    if !creates {
+        return;
+    }
+    let mut depth = 0;
+    let is_outer_as = |at: &usize| {
+        depth += i32::from(tokens[*at].token == Token::LParen) - i32::from(tokens[*at].token == Token::RParen);
+        depth == 0 && is_keyword(&tokens[*at], Keyword::AS)
+    };
+    if let Some(word) = significant.iter().position(is_outer_as) {
+        return with_query(tokens, &significant, word);
+    }
     // Before anything that may have a column of this name; behind PARTITION it names a table, and behind these words it is one's name.
-    let ends = |at: &usize| tokens[*at].token == Token::LParen || is_keyword(&tokens[*at], Keyword::AS);
+    let ends = |at: &usize| tokens[*at].token == Token::LParen;
     let no_type = |of: usize| [Keyword::PARTITION, Keyword::TABLE, Keyword::EXISTS].iter().any(|word| is(of.saturating_sub(1), *word));
     let head = significant.iter().take(TYPE_WITHIN).take_while(|at| !ends(at)).enumerate();
     let of = head.filter(|(place, at)| is_keyword(&tokens[**at], Keyword::OF) && !no_type(*place)).map(|(place, _)| place).next();
-    if let Some(of) = of.filter(|_| creates) {
+    if let Some(of) = of {
         return typed(tokens, significant[of]);
     }
-    if creates {
-        without_not_valid(tokens, &significant);
-    }
-    if let Some(open) = columns_of_partition(tokens, &significant).filter(|_| creates) {
+    without_not_valid(tokens, &significant);
+    if let Some(open) = columns_of_partition(tokens, &significant) {
         let mut out = tokens[..=open].to_vec();
         let rest: Vec<TokenWithSpan> = tokens[open + 1..].iter().filter(|t| !matches!(t.token, Token::Whitespace(_))).cloned().collect();
         column_options(&mut out, rest);
         *tokens = out;
         return;
     }
-    let Some(open) = significant.iter().position(|at| tokens[*at].token == Token::LParen).filter(|_| creates) else { return };
-    match names_only(tokens, &significant, open) {
-        Some(names) => {
-            for at in names.into_iter().rev() {
-                let span = tokens[at].span;
-                let blank = Token::Whitespace(sqlparser::tokenizer::Whitespace::Space);
-                let ty = [blank, Token::make_keyword("TEXT")];
-                tokens.splice(at + 1..at + 1, ty.into_iter().map(|token| TokenWithSpan { token, span }));
-            }
-        }
-        None => like_clauses(tokens),
+    like_clauses(tokens);
+}
+
+/// CREATE TABLE … AS, which is the `word`-th of the significant tokens.
+fn with_query(tokens: &mut Vec<TokenWithSpan>, significant: &[usize], word: usize) {
+    let (head, query) = significant.split_at(word);
+    let is = |at: &usize, keyword| is_keyword(&tokens[*at], keyword);
+    let mut added: Vec<(usize, Token)> = Vec::new();
+    // The columns' names stand right behind the table's; other brackets are those of clauses.
+    let is_clause = |at: &usize| is(at, Keyword::WITH) || is(at, Keyword::BY);
+    let open = head.iter().position(|at| tokens[*at].token == Token::LParen).filter(|open| !head[..*open].iter().any(is_clause));
+    let list = open.into_iter().flat_map(|open| &head[open + 1..]).take_while(|at| tokens[**at].token != Token::RParen);
+    added.extend(list.filter(|at| matches!(tokens[**at].token, Token::Word(_))).map(|at| (at + 1, Token::make_keyword("TEXT"))));
+    if query.last().is_some_and(|at| is(at, Keyword::DATA))
+        && query.iter().any(|at| is(at, Keyword::UNNEST))
+        && let Some(with) = query.iter().rev().take(3).find(|at| is(at, Keyword::WITH))
+    {
+        added.extend([(query[0] + 1, Token::LParen), (*with, Token::RParen)]);
+    }
+    for (at, token) in added.into_iter().rev() {
+        tokens.insert(at, TokenWithSpan { token, span: tokens[at - 1].span });
     }
 }
 
@@ -183,25 +203,6 @@ fn column_options(out: &mut Vec<TokenWithSpan>, rest: Vec<TokenWithSpan>) {
             }
         }
     }
-}
-
-/// The places of the names in `(a, b) AS`; `None` for a list of anything else.
-fn names_only(tokens: &[TokenWithSpan], significant: &[usize], open: usize) -> Option<Vec<usize>> {
-    let mut names = Vec::new();
-    let mut at = open + 1;
-    loop {
-        let name = *significant.get(at)?;
-        matches!(tokens[name].token, Token::Word(_)).then(|| names.push(name))?;
-        match tokens[*significant.get(at + 1)?].token {
-            Token::Comma => at += 2,
-            Token::RParen => break,
-            _ => return None,
-        }
-    }
-    // Options may stand between the list and AS.
-    let rest = &significant[at + 2..];
-    let is_as = |keyword| rest.first().is_some_and(|at| is_keyword(&tokens[*at], keyword));
-    (is_as(Keyword::AS) || is_as(Keyword::WITH) || is_as(Keyword::ON)).then_some(names)
 }
 
 fn like_clauses(tokens: &mut Vec<TokenWithSpan>) {

@@ -19,7 +19,7 @@ use sql::inheritance_syntax::is_only;
 use sql::pinning::pinned_view;
 use sql::view_syntax::CHECK_OPTION;
 use sqlparser::ast::{
-    AlterColumnOperation, AlterTableOperation, CreateView, Expr, Ident, ObjectName, Query, Statement, VisitMut, VisitorMut,
+    AlterColumnOperation, AlterTableOperation, CreateView, Expr, Ident, ObjectName, Query, Statement, TableFactor, VisitMut, VisitorMut,
 };
 use sqlparser::tokenizer::{Token, Tokenizer};
 use types::quoting::quote_ident;
@@ -203,7 +203,8 @@ pub(super) fn stored_query(session: &Session, around: &Surroundings, query: &Que
     let words = Words::of(&query.to_string());
     let mut query = query.clone();
     stored_expression::with_oids(&mut query, around)?;
-    let mut references = References { around, words: &words, uses: Vec::new(), known: Vec::new(), of_parts: HashMap::new() };
+    let mut references =
+        References { around, words: &words, uses: Vec::new(), known: Vec::new(), of_parts: HashMap::new(), is_call: false };
     if let ControlFlow::Break(report) = query.visit(&mut references) {
         return Err(report);
     }
@@ -222,6 +223,8 @@ struct References<'a> {
     known: Vec<Vec<String>>,
     /// What the queries of a WITH see, by their places in memory: those before them, and in WITH RECURSIVE all.
     of_parts: HashMap<*const Query, Vec<String>>,
+    /// The name that comes next is that of a function in FROM, which a relation may have too.
+    is_call: bool,
 }
 
 impl VisitorMut for References<'_> {
@@ -247,7 +250,15 @@ impl VisitorMut for References<'_> {
         ControlFlow::Continue(())
     }
 
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Report> {
+        self.is_call = matches!(factor, TableFactor::Table { args: Some(_), .. });
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_relation(&mut self, name: &mut ObjectName) -> ControlFlow<Report> {
+        if std::mem::take(&mut self.is_call) {
+            return ControlFlow::Continue(());
+        }
         let is_known = |name: &String| self.known.last().is_some_and(|known| known.contains(name));
         if let [only] = name.0.as_slice()
             && only.as_ident().is_some_and(|ident| is_known(&folded(ident)))
@@ -257,7 +268,7 @@ impl VisitorMut for References<'_> {
         // ONLY stays before the name.
         let only = is_only(name).then(|| name.0.remove(0));
         match found_relation(self.around, name) {
-            // A function, say.
+            // `current_date`, say.
             Ok(None) => ControlFlow::Continue(()),
             Ok(Some(oid)) => {
                 *name = ObjectName::from(vec![Ident::with_quote('"', oid.reference())]);

@@ -161,8 +161,7 @@ impl Binder<'_> {
         if items.is_empty() {
             return Ok(None);
         }
-        let is_distinct = matches!(&items[0], Tree::Value(value) if value.value == Value::SingleQuotedString(DISTINCT_GROUPS.to_owned()));
-        let items = &items[usize::from(is_distinct)..];
+        let (is_distinct, items) = without_distinct(items);
         let mut grouping = Grouping::default();
         // The product of the items' sets; a plain item is a set of one.
         let mut sets: Vec<Vec<usize>> = vec![Vec::new()];
@@ -399,8 +398,18 @@ impl Binder<'_> {
     }
 }
 
+/// Whether GROUP BY says DISTINCT, and its items.
+pub(super) fn without_distinct(items: &[Tree]) -> (bool, &[Tree]) {
+    match items {
+        [Tree::Value(first), rest @ ..] if matches!(&first.value, Value::SingleQuotedString(text) if text == DISTINCT_GROUPS) => {
+            (true, rest)
+        }
+        _ => (false, items),
+    }
+}
+
 /// ROLLUP, CUBE or GROUPING SETS as a member of GROUPING SETS; the parser takes the first two for functions there.
-fn nested_sets(set: &[Tree]) -> Option<Tree> {
+pub(super) fn nested_sets(set: &[Tree]) -> Option<Tree> {
     match set {
         [nested @ (Tree::Rollup(_) | Tree::Cube(_) | Tree::GroupingSets(_))] => Some(nested.clone()),
         [Tree::Function(call)] => {

@@ -65,7 +65,12 @@ impl Writer<'_, '_> {
             Ok(known) => known,
             // Windows, sets, and what looks at the types of all its arguments.
             Err(_) => {
-                let args = all.into_iter().map(|arg| self.settled(arg)).collect::<Result<_>>()?;
+                let open = match name.as_str() {
+                    "json_to_record" | "json_to_recordset" => Scalar::Json,
+                    "jsonb_to_record" | "jsonb_to_recordset" => Scalar::Jsonb,
+                    _ => Scalar::Text,
+                };
+                let args = all.into_iter().map(|arg| self.decided(arg, open.into())).collect::<Result<_>>()?;
                 // What gives records stands in FROM alone.
                 (args, self.binder.expression(tree, level.env).map_or(Scalar::Record.into(), |bound| bound.ty))
             }

@@ -69,13 +69,7 @@ impl Writer<'_, '_> {
             let right = self.factor(&join.relation, at, level, around, base)?;
             let is_join = matches!(&join.relation, TableFactor::NestedJoin { alias: None, .. });
             let right = if is_join && self.pretty { format!("({right})") } else { right };
-            let (kind, constraint) = match &join.join_operator {
-                JoinOperator::Join(c) | JoinOperator::Inner(c) | JoinOperator::CrossJoin(c) => ("", c),
-                JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => ("LEFT ", c),
-                JoinOperator::Right(c) | JoinOperator::RightOuter(c) => ("RIGHT ", c),
-                JoinOperator::FullOuter(c) => ("FULL ", c),
-                _ => return Err(unknown("JOIN")),
-            };
+            let (kind, constraint) = kind_of(&join.join_operator)?;
             let (kind, condition) = match constraint {
                 JoinConstraint::None => ("CROSS ", String::new()),
                 JoinConstraint::On(condition) => {
@@ -221,12 +215,29 @@ fn natural(tables: &[crate::bind::scope::ScopeTable], middle: usize) -> String {
 
 /// What each table of the scope stands for, in order; `None` for the name of a join's columns.
 fn add_factors<'t>(item: &'t TableWithJoins, factors: &mut Vec<Option<&'t TableFactor>>) {
-    let mut add = |factor: &'t TableFactor| match factor {
-        TableFactor::NestedJoin { table_with_joins, alias: None } => add_factors(table_with_joins, factors),
-        other => factors.push(Some(other)),
-    };
-    add(&item.relation);
-    for join in &item.joins {
-        add(&join.relation);
+    let joined = item.joins.iter().map(|join| (&join.relation, has_using_alias(&join.join_operator)));
+    for (factor, has_alias) in std::iter::once((&item.relation, false)).chain(joined) {
+        match factor {
+            TableFactor::NestedJoin { table_with_joins, alias: None } => add_factors(table_with_joins, factors),
+            other => factors.push(Some(other)),
+        }
+        factors.extend(has_alias.then_some(None));
     }
+}
+
+/// `USING (…) AS name`, which is an item of its own.
+fn has_using_alias(join: &JoinOperator) -> bool {
+    let is_alias = |name: &sqlparser::ast::ObjectName| name_parts(name).is_ok_and(|parts| parts[0].starts_with(USING_ALIAS));
+    matches!(kind_of(join), Ok((_, JoinConstraint::Using(names))) if names.last().is_some_and(is_alias))
+}
+
+/// The words before JOIN, and the condition.
+fn kind_of(join: &JoinOperator) -> Result<(&'static str, &JoinConstraint)> {
+    Ok(match join {
+        JoinOperator::Join(c) | JoinOperator::Inner(c) | JoinOperator::CrossJoin(c) => ("", c),
+        JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => ("LEFT ", c),
+        JoinOperator::Right(c) | JoinOperator::RightOuter(c) => ("RIGHT ", c),
+        JoinOperator::FullOuter(c) => ("FULL ", c),
+        _ => return Err(unknown("JOIN")),
+    })
 }

@@ -15,6 +15,7 @@ use crate::bind::ctes::Ctes;
 use crate::bind::environment::{Collected, Environment};
 use crate::bind::expression::unnested;
 use crate::bind::from_clause::name_parts;
+use crate::bind::grouping::{nested_sets, without_distinct};
 use crate::bind::output_name;
 use crate::bind::query::{constant, order_expressions, with_clauses_behind};
 use crate::bind::scope::folded;
@@ -207,8 +208,9 @@ impl Writer<'_, '_> {
         if let GroupByExpr::Expressions(trees, _) = &select.group_by
             && !trees.is_empty()
         {
+            let (is_distinct, trees) = without_distinct(trees);
             let groups = trees.iter().map(|tree| self.group(tree, &outputs, &level, base)).collect::<Result<Vec<_>>>()?;
-            text.push_str(&format!("{line}  GROUP BY {}", groups.join(", ")));
+            text.push_str(&format!("{line}  GROUP BY {}{}", if is_distinct { "DISTINCT " } else { "" }, groups.join(", ")));
         }
         if let Some(tree) = &select.having {
             text.push_str(&format!("{line} HAVING {}", condition(tree)?.text));
@@ -298,7 +300,11 @@ impl Writer<'_, '_> {
         };
         let all = |trees: &[Tree]| Ok::<_, crate::error::BindError>(trees.iter().map(one).collect::<Result<Vec<_>>>()?.join(", "));
         let sets = |sets: &[Vec<Tree>], brackets_single: bool| {
-            let set = |set: &Vec<Tree>| Ok(if set.len() == 1 && !brackets_single { all(set)? } else { format!("({})", all(set)?) });
+            let set = |set: &Vec<Tree>| match nested_sets(set).filter(|_| brackets_single) {
+                Some(nested) => self.group(&nested, outputs, level, base),
+                None if set.len() == 1 && !brackets_single => all(set),
+                None => Ok(format!("({})", all(set)?)),
+            };
             Ok::<_, crate::error::BindError>(sets.iter().map(set).collect::<Result<Vec<_>>>()?.join(", "))
         };
         Ok(match tree {
