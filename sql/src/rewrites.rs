@@ -196,7 +196,7 @@ fn table_commands(tokens: &mut Vec<TokenWithSpan>) {
     let keyword = |token: &Token| if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword };
     let is_blank = |t: &&TokenWithSpan| matches!(t.token, Token::Whitespace(_) | Token::LParen);
     let first = tokens.iter().find(|t| !is_blank(t)).map(|t| keyword(&t.token));
-    let is_query =
+    let mut is_query =
         matches!(first, Some(Keyword::TABLE | Keyword::SELECT | Keyword::WITH | Keyword::VALUES | Keyword::INSERT | Keyword::MERGE));
     let holds_query = matches!(
         first,
@@ -228,6 +228,7 @@ fn table_commands(tokens: &mut Vec<TokenWithSpan>) {
                 )
             }
         };
+        is_query |= keyword(&token) == Keyword::INTO && before.as_ref().is_some_and(|word| keyword(word) == Keyword::INSERT);
         if begins && keyword(&token) == Keyword::TABLE {
             let span = tokens[at].span;
             let blank = Token::Whitespace(Whitespace::Space);
