@@ -163,6 +163,8 @@ pub(crate) struct Binder<'a> {
     merged_values: RefCell<HashMap<Expr, Expr>>,
     /// Whether the next SELECT leaves output columns of an open type open, for a set operation or an INSERT around it.
     keeps_open: Cell<bool>,
+    /// What is bound now is bound again later ([`Self::on_trial`]).
+    is_on_trial: Cell<bool>,
     missing_rows: Cell<MissingRows>,
     /// How many more expressions are bound before the statement is given up.
     steps_left: Cell<usize>,
@@ -383,6 +385,7 @@ impl<'a> Binder<'a> {
             column_places: RefCell::default(),
             merged_values: RefCell::default(),
             keeps_open: Cell::new(false),
+            is_on_trial: Cell::new(false),
             missing_rows: Cell::default(),
             views: RefCell::default(),
             owners: RefCell::default(),

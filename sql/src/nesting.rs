@@ -8,16 +8,30 @@ use common::sqlstate::SqlState;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::token_cursor::significant;
+
 /// Operators that may stand on the way from a statement to one of its constants.
 const OPERATORS_MAX: usize = 2_000;
+
+/// Words and signs in the name of a type that stands by itself.
+const TYPE_TOKENS_MAX: usize = 200;
 
 /// 54001 for a text with longer chains.
 pub(crate) fn refuse_long_chains(tokens: &[TokenWithSpan]) -> Result<(), Report> {
     // One count for each open bracket, the innermost apart.
     let (mut around, mut chain, mut depth) = (Vec::new(), 0_usize, 0_usize);
-    for token in tokens {
+    let (mut before, mut dimensions) = (&Token::EOF, 0);
+    for (_, token) in significant(tokens) {
+        // `int[][]` nests too.
+        if token.token == Token::LBracket {
+            dimensions = if *before == Token::RBracket { dimensions + 1 } else { 0 };
+            if dimensions > OPERATORS_MAX {
+                return Err(too_deep());
+            }
+        }
+        before = &token.token;
         match &token.token {
-            Token::Whitespace(_) | Token::Number(..) | Token::SingleQuotedString(_) | Token::Period => {}
+            Token::Number(..) | Token::SingleQuotedString(_) | Token::Period => {}
             Token::LParen | Token::LBracket => around.push(std::mem::take(&mut chain)),
             Token::RParen | Token::RBracket => {
                 depth -= chain;
@@ -29,13 +43,21 @@ pub(crate) fn refuse_long_chains(tokens: &[TokenWithSpan]) -> Result<(), Report>
             _ => {
                 (chain, depth) = (chain + 1, depth + 1);
                 if depth > OPERATORS_MAX {
-                    return Err(Report::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
-                        .with_hint("The expressions of the statement have too many operators in a row."));
+                    return Err(too_deep().with_hint("The expressions of the statement have too many operators in a row."));
                 }
             }
         }
     }
     Ok(())
+}
+
+/// 54001 for the name of a type with so many words that they could nest too deep: each `[]` is a level.
+pub(crate) fn refuse_long_type(tokens: &[TokenWithSpan]) -> Result<(), Report> {
+    if significant(tokens).count() > TYPE_TOKENS_MAX { Err(too_deep()) } else { Ok(()) }
+}
+
+fn too_deep() -> Report {
+    Report::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
 }
 
 /// Keywords that chain as symbols do, or stand inside of a chain.
@@ -62,6 +84,12 @@ mod tests {
     fn is_refused(text: &str) -> bool {
         let tokens = sqlparser::tokenizer::Tokenizer::new(&sqlparser::dialect::PostgreSqlDialect {}, text).tokenize_with_location();
         refuse_long_chains(&tokens.unwrap()).is_err()
+    }
+
+    #[test]
+    fn dimensions_of_a_type_are_a_chain() {
+        assert!(is_refused(&format!("select null::int{}", "[]".repeat(3_000))));
+        assert!(!is_refused(&format!("select array[{}]", vec!["a[1][2]"; 3_000].join(", "))));
     }
 
     #[test]

@@ -201,6 +201,7 @@ pub fn parse_expression(text: &str) -> Result<Expr, Report> {
 /// Parses the name of a type.
 pub fn parse_type(text: &str) -> Result<DataType, Report> {
     let mut tokens = tokenize(text)?;
+    nesting::refuse_long_type(&tokens)?;
     spellings::normalise(&mut tokens)?;
     parse_whole(tokens, text, |parser| parser.parse_data_type())
 }

@@ -108,8 +108,8 @@ fn with_query(tokens: &mut Vec<TokenWithSpan>, significant: &[usize], word: usiz
     let is = |at: &usize, keyword| is_keyword(&tokens[*at], keyword);
     let mut added: Vec<(usize, Token)> = Vec::new();
     // The columns' names stand right behind the table's; other brackets are those of clauses.
-    let is_clause = |at: &usize| is(at, Keyword::WITH) || is(at, Keyword::BY);
-    let open = head.iter().position(|at| tokens[*at].token == Token::LParen).filter(|open| !head[..*open].iter().any(is_clause));
+    let is_clause = |words: &[usize]| is(&words[1], Keyword::WITH) || is(&words[0], Keyword::PARTITION) && is(&words[1], Keyword::BY);
+    let open = head.iter().position(|at| tokens[*at].token == Token::LParen).filter(|open| !head[..*open].windows(2).any(is_clause));
     let list = open.into_iter().flat_map(|open| &head[open + 1..]).take_while(|at| tokens[**at].token != Token::RParen);
     added.extend(list.filter(|at| matches!(tokens[**at].token, Token::Word(_))).map(|at| (at + 1, Token::make_keyword("TEXT"))));
     if query.last().is_some_and(|at| is(at, Keyword::DATA))

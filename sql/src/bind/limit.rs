@@ -55,9 +55,13 @@ impl Binder<'_> {
 
     /// OFFSET and LIMIT see the columns of their own SELECT, which is `env`'s, and may not name them.
     pub(super) fn refuse_own_columns(&self, query: &Query, env: &Environment<'_>) -> Result<()> {
+        // Or counts within counts would be bound twice as often at each level.
+        if self.is_on_trial.get() {
+            return Ok(());
+        }
         for (tree, clause) in counts(query)?.into_iter().zip(["OFFSET", "LIMIT"]) {
             let Some(tree) = tree.filter(|tree| !matches!(tree.as_ref(), Tree::Value(_))) else { continue };
-            let count = self.expression(&tree, &env.inside(clause, false, false))?.expr;
+            let count = self.on_trial(|| self.expression(&tree, &env.inside(clause, false, false)))?.expr;
             if count.any_column_refs() || refers_to(&count, |column| env.has_column(column)) {
                 let message = format!("argument of {clause} must not contain variables");
                 return Err(self.at_beginning(&tree, BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message)));

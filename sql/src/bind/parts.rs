@@ -51,7 +51,7 @@ impl Binder<'_> {
         let main = match query.body.as_ref() {
             SetExpr::Insert(tree) | SetExpr::Update(tree) | SetExpr::Delete(tree) | SetExpr::Merge(tree) => self.change(tree, ctes)?,
             _ => {
-                let simple = self.simple_select(query)?.map(Box::new);
+                let simple = self.on_trial(|| self.simple_select(query))?.map(Box::new);
                 let relation = if has_several_plans(query) { self.query_body(query, None, ctes)? } else { self.query(query, None, None)? };
                 let columns = relation.output_columns();
                 BoundStatement::Query { query: BoundQuery { plan: relation.plan, columns }, simple }

@@ -129,6 +129,15 @@ impl Binder<'_> {
         self.place_locked_rows(relation, locks, limit, offset)
     }
 
+    /// Binds something only to look at it: the locking queries in it are not carried out.
+    pub(super) fn on_trial<T>(&self, bind: impl FnOnce() -> T) -> T {
+        let (was_on_trial, count) = (self.is_on_trial.replace(true), self.locking.borrow().len());
+        let bound = bind();
+        self.is_on_trial.set(was_on_trial);
+        self.locking.borrow_mut().truncate(count);
+        bound
+    }
+
     /// Whether the rows of a FROM item are being locked.
     pub(crate) fn locks(&self, name: &ObjectName, alias: Option<&TableAlias>) -> bool {
         let names = self.locked_names.borrow();

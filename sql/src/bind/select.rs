@@ -139,7 +139,7 @@ impl Binder<'_> {
                 (plan, distinct) = (self.first_of_each(plan, &mut parts)?, None);
             }
             plan = self.with_sets(plan, &mut parts)?.0;
-            let with_ties = query.and_then(|query| query.fetch.as_ref()).is_some_and(|fetch| fetch.with_ties);
+            let with_ties = query.is_some_and(super::limit::has_ties);
             if !parts.order.is_empty() && distinct.is_none() && !with_ties {
                 // The rows of one call keep their order through the sort.
                 let number;
