@@ -30,11 +30,12 @@ pub fn binary() -> &'static Path {
     })
 }
 
-fn command(arguments: &[&str]) -> Command {
+/// The program with these arguments, and without the settings of the test's own environment.
+pub fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(binary());
     command.args(arguments);
-    for name in ["CONFIG", "LISTEN", "CONNECTIONS_MAX", "MEMORY_MB", "DATA", "WORKERS", "GROUPS", "RPC", "JOIN", "ADVERTISE"] {
-        command.env_remove(format!("PARTITA_{name}"));
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("PARTITA_")) {
+        command.env_remove(name);
     }
     let log = std::env::var("PARTITA_TEST_LOG").unwrap_or_else(|_| "warn".to_owned());
     command.env("RUST_LOG", log).env("RUST_BACKTRACE", "1");
@@ -42,14 +43,14 @@ fn command(arguments: &[&str]) -> Command {
 }
 
 /// Starts a process; gives what follows `is ready: ` too.
-fn start(arguments: &[&str], environment: &[(&str, &str)], log: &Path) -> Result<(Process, String), String> {
+pub fn start(arguments: &[&str], environment: &[(&str, &str)], log: &Path) -> Result<(Process, String), String> {
     let (process, line) = Process::start_ready(command(arguments).envs(environment.iter().copied()), log)?;
     let told = line.split_once("is ready: ").ok_or_else(|| format!("not a ready line: {line:?}"))?;
     Ok((process, told.1.trim_end().to_owned()))
 }
 
 /// From `psql -h 127.0.0.1 -p PORT -U postgres`.
-fn client_address(told: &str) -> Address {
+pub fn client_address(told: &str) -> Address {
     let port = told.split_once(" -p ").and_then(|(_, rest)| rest.split(' ').next()).and_then(|port| port.parse().ok());
     Address { port: port.unwrap_or_else(|| panic!("no port in {told:?}")), database: DATABASE.to_owned() }
 }
@@ -69,10 +70,15 @@ impl Partita {
 
     /// Starts it at an address: for one that comes back and is to be found where it was.
     pub fn start_at(directory: &Path, workers: u32, listen: &str) -> Result<Self, String> {
+        Self::start_with(directory, &["--listen", listen, "--workers", &workers.to_string()], &[])
+    }
+
+    /// Starts it with more arguments and environment variables; on a free port unless they have `--listen`.
+    pub fn start_with(directory: &Path, more: &[&str], environment: &[(&str, &str)]) -> Result<Self, String> {
         let data = directory.join("data");
-        let (data, workers) = (data.to_str().unwrap(), workers.to_string());
-        let arguments = ["start", "--data", data, "--listen", listen, "--workers", &workers];
-        let (process, told) = start(&arguments, &[], &directory.join("log"))?;
+        let listen: &[&str] = if more.contains(&"--listen") { &[] } else { &["--listen", ANY_PORT] };
+        let arguments = [&["start", "--data", data.to_str().unwrap()], listen, more].concat();
+        let (process, told) = start(&arguments, environment, &directory.join("log"))?;
         Ok(Self { process, address: client_address(&told) })
     }
 
