@@ -18,6 +18,8 @@
 //! | `materialized` | CREATE and REFRESH MATERIALIZED VIEW |
 //! | `own_rows` | rows of tables that the open transaction has made |
 //! | `alter_relation`, `alter_table`, `alter_column`, `identity` | ALTER TABLE, and its like for other relations |
+//! | `add_key` | ADD PRIMARY KEY, ADD UNIQUE |
+//! | `storage_parameters` | partitioning as `WITH (…)`, which pg_dump carries |
 //! | `partitions`, `partition_indexes` | PARTITION OF, ATTACH and DETACH PARTITION |
 //! | `inherits`, `alter_children` | INHERITS, and ALTER TABLE where tables inherit |
 //! | `foreign_key`, `alter_foreign_key` | FOREIGN KEY in definitions, and in ALTER TABLE |
@@ -70,6 +72,7 @@ use crate::prepared::Prepared;
 use crate::result::StatementResult;
 use crate::session::Session;
 
+mod add_key;
 mod aggregates;
 mod alter_children;
 mod alter_column;
@@ -118,6 +121,7 @@ mod roles;
 pub(crate) mod routines;
 mod sequence;
 mod statistics;
+pub(crate) mod storage_parameters;
 mod stored_expression;
 mod swap;
 pub(crate) mod temporary;

@@ -5,7 +5,7 @@
 use common::sqlstate::SqlState;
 use sqlparser::ast::{
     AlterColumnOperation, AlterTableOperation, ConstraintCharacteristics, DataType, DropBehavior, Expr, ForValues, GeneratedAs, Ident,
-    ObjectName, Statement, Value,
+    IndexOption, ObjectName, Statement, TableConstraint, Value,
 };
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -221,7 +221,9 @@ fn partition_bound(parser: &mut Parser<'_>) -> Parsed<ForValues> {
 /// An action that may stand beside others.
 fn action(parser: &mut Parser<'_>) -> Parsed<TableAction> {
     if is_ahead(parser, &["ADD"]) || is_ahead(parser, &["VALIDATE"]) {
-        return parser.parse_alter_table_operation().map(plain);
+        let mut operation = parser.parse_alter_table_operation()?;
+        key_parameters(parser, &mut operation)?;
+        return Ok(plain(operation));
     }
     if takes(parser, &["DROP"]) {
         return drop_part(parser);
@@ -261,6 +263,30 @@ fn action(parser: &mut Parser<'_>) -> Parsed<TableAction> {
             parser.expected("an action", next)
         }
     }
+}
+
+/// `WITH (…)` after the columns of a key. The tree has no field for it, so each parameter is stored as the index option `Comment("name=value")`.
+fn key_parameters(parser: &mut Parser<'_>, operation: &mut AlterTableOperation) -> Parsed<()> {
+    let AlterTableOperation::AddConstraint { constraint, .. } = operation else { return Ok(()) };
+    let (parameters, characteristics) = match constraint {
+        TableConstraint::PrimaryKey(key) => (&mut key.index_options, &mut key.characteristics),
+        TableConstraint::Unique(key) => (&mut key.index_options, &mut key.characteristics),
+        _ => return Ok(()),
+    };
+    if characteristics.is_some() || !parser.parse_keyword(Keyword::WITH) {
+        return Ok(());
+    }
+    for (name, value) in options(parser)? {
+        let value = match value {
+            Some(Expr::Value(value)) => value.clone().into_string().unwrap_or_else(|| value.to_string()),
+            Some(Expr::Identifier(word)) => crate::ident_name(&word),
+            Some(other) => other.to_string(),
+            None => "true".to_owned(),
+        };
+        parameters.push(IndexOption::Comment(format!("{}={value}", crate::ident_name(&name))));
+    }
+    *characteristics = parser.parse_constraint_characteristics()?;
+    Ok(())
 }
 
 /// A column or a constraint that goes.

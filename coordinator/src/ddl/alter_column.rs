@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use catalog::changes::Change;
-use catalog::objects::{Column, Enforcement, ForeignKey, Generated, PartitionMethod, Partitioning, Table, UniqueConstraint, View};
+use catalog::objects::{Column, Enforcement, ForeignKey, Generated, PartitionMethod, Partitioning, Table, View};
 use catalog::roles::RoleChange;
 use catalog::state::CatalogState;
 use common::datum::Datum;
@@ -18,11 +18,11 @@ use sqlparser::ast::{AlterColumnOperation, DataType, Expr, Ident, ObjectName, Vi
 use types::quoting::quote_ident;
 
 use super::alter_table::{place, redefine};
-use super::definer::{attnums, key_schema, row_id};
-use super::definition::{UniqueDraft, attnum, default_text};
+use super::definer::{key_schema, row_id};
+use super::definition::{attnum, default_text};
 use super::swap::{Rewrite, rewrite};
 use super::view::described;
-use super::{Ids, Surroundings, alter_foreign_key, collations, folded, foreign_key, policies, stored_expression};
+use super::{Surroundings, alter_foreign_key, collations, folded, foreign_key, policies, stored_expression};
 use crate::inner_queries::has_row;
 use crate::session::Session;
 
@@ -405,39 +405,6 @@ pub(super) async fn drop_key(session: &mut Session, oid: Oid, column: Option<i16
         let (dropped, more) = more.into_iter().partition::<Vec<_>, _>(|c| matches!(c, Change::DropIndex(_)));
         let dropped = dropped.into_iter().filter_map(|c| if let Change::DropIndex(oid) = c { Some(oid) } else { None }).collect();
         Ok(Rewrite { table, values: Vec::new(), fresh: Vec::new(), dropped, more, source: None })
-    })
-    .await
-    .map(|_| ())
-}
-
-/// ADD PRIMARY KEY to a table without one: the key takes the place of the hidden row id.
-pub(super) async fn add_key(session: &mut Session, oid: Oid, draft: UniqueDraft) -> Result<(), Report> {
-    let constraint = Ids::take(session, 1).await?.oid()?;
-    rewrite(session, oid, |_, old| {
-        let mut table = old.clone();
-        let wanted = attnums(&table.columns, &draft.columns, true)?;
-        let row_id = table.columns.iter().find(|c| c.hidden && !c.dropped).map(|c| c.attnum);
-        let is_cut_by_row_id = row_id.is_some_and(|id| table.partitioning.columns == [id]);
-        let columns = if is_cut_by_row_id { wanted.clone() } else { table.partitioning.columns.clone() };
-        if !columns.iter().all(|c| wanted.contains(c)) {
-            return Err(Report::unsupported("a primary key that lacks a column by which its table is cut, on a table with rows"));
-        }
-        for column in &mut table.columns {
-            column.not_null |= wanted.contains(&column.attnum);
-            if column.hidden {
-                column.dropped = true;
-                column.not_null = false;
-            }
-        }
-        let mut key_columns = columns.clone();
-        key_columns.extend(wanted.iter().copied().filter(|a| !columns.contains(a)));
-        let hashed = if table.partitioning.method == PartitionMethod::Hash { columns.len() } else { 0 };
-        let key = key_schema(&table.columns, &key_columns, hashed, table.partitioning.key.hash_buckets)?;
-        table.partitioning = Partitioning { columns, key_columns, key, ..table.partitioning.clone() };
-        let name = draft.name.clone().unwrap_or_else(|| foreign_key::made_name(&table.name, "", "pkey"));
-        let unique = UniqueConstraint { oid: constraint, name, is_primary: true, columns: wanted, enforced_by: Enforcement::TableKey };
-        table.uniques.push(unique);
-        Ok(Rewrite { table, values: Vec::new(), fresh: Vec::new(), dropped: Vec::new(), more: Vec::new(), source: None })
     })
     .await
     .map(|_| ())

@@ -1,18 +1,19 @@
 //! What the actions of ALTER TABLE do to one table: one proposal for each.
 
 use catalog::changes::Change;
-use catalog::objects::{Check, Column, Enforcement, Generated, Index, IndexState, Table};
+use catalog::objects::{Check, Column, Enforcement, Generated, Index, Table};
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use sql::alter_table_syntax::TableAction;
-use sqlparser::ast::{AlterColumnOperation, AlterTableOperation, DropBehavior, TableConstraint};
+use sqlparser::ast::{AlterTableOperation, DropBehavior, TableConstraint};
 
-use super::create_index::{build, refuse_duplicates, with_next_epochs};
-use super::definer::{Definer, NewTable, PartitionWish};
-use super::definition::{CheckDraft, TableDraft, UniqueDraft};
+pub(super) use super::add_key::add_unique;
+use super::create_index::with_next_epochs;
+use super::definer::Definer;
+use super::definition::{CheckDraft, TableDraft};
 use super::foreign_key::constraint_names;
 use super::sequence::OwnedSequence;
 use super::{
@@ -390,54 +391,6 @@ async fn add_constraint(session: &mut Session, table: Oid, tree: &TableConstrain
         alter_foreign_key::add(session, table, key, is_validated).await?;
     }
     Ok(())
-}
-
-pub(super) async fn add_unique(session: &mut Session, table: Oid, unique: UniqueDraft) -> Result<(), Report> {
-    let around = Surroundings::of(session);
-    let found = around.state.table(table).ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
-    partitions::refuse_new_key(&found, &unique)?;
-    if unique.is_primary {
-        if found.primary_key().is_some() {
-            let message = format!("multiple primary keys for table \"{}\" are not allowed", found.name);
-            return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message));
-        }
-        if unique.timing.is_none() {
-            return alter_column::add_key(session, table, unique).await;
-        }
-        // Rows cannot be kept by a key that may be there twice for a while.
-        for column in &unique.columns {
-            alter_column::alter(session, table, column, &AlterColumnOperation::SetNotNull).await?;
-        }
-    }
-    for _ in 0..ATTEMPTS_MAX {
-        let around = Surroundings::of(session);
-        let Some(found) = around.state.table(table) else { return Err(too_many_attempts()) };
-        let partitions = around.state.partition_map(found.storage).map_or(1, |m| m.partitions.len());
-        let mut ids = Ids::take(session, 8 + partitions).await?;
-        let mut definer = Definer {
-            state: &around.state,
-            settings: &around.settings,
-            schema: found.schema,
-            name: &found.name,
-            ids: &mut ids,
-            wish: PartitionWish::default(),
-            taken: Vec::new(),
-        };
-        let mut new = NewTable { table: Table::clone(&found), indexes: Vec::new(), maps: Vec::new(), sequences: Vec::new() };
-        definer.unique(&mut new, unique.clone(), IndexState::Building)?;
-        let Some(index) = new.indexes.pop() else { return Err(Report::unsupported("this unique constraint on a table with rows")) };
-        let oid = index.oid;
-        new.table.indexes.retain(|i| *i != oid);
-        let epochs = with_next_epochs(&around.state, &found)?;
-        let mut changes = vec![Change::AlterTable(new.table), Change::CreateIndex(index)];
-        changes.extend(new.maps.into_iter().map(Change::PutPartitionMap));
-        changes.push(Change::PutPartitionMap(epochs));
-        if let Some(version) = propose(session, around.state.version(), &changes).await? {
-            build(session, version, oid).await?;
-            return if unique.timing.is_some() { refuse_duplicates(session, oid).await } else { Ok(()) };
-        }
-    }
-    Err(too_many_attempts())
 }
 
 /// A CHECK constraint holds for all rows before it is there, unless it is added as NOT VALID.

@@ -1,0 +1,1 @@
+//! Partitioning as storage parameters.
