@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
@@ -15,7 +15,7 @@ use common::sqlstate::SqlState;
 use parking_lot::Mutex;
 use query::planner::Planner;
 use rpc::catalog_api::CatalogApi;
-use rpc::coordinator_api::{CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionState};
+use rpc::coordinator_api::{CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionState, SessionTls};
 use rpc::directory::{CoordinatorDirectory, WorkerDirectory};
 use rpc::worker_api::{Answer, WorkerApi};
 use tokio_util::sync::CancellationToken;
@@ -25,7 +25,7 @@ use crate::notifications::Notifications;
 use crate::notifications::pending::Listening;
 use crate::prepared::StatementCache;
 use crate::sequences::Sequences;
-use crate::snapshots::Snapshots;
+use crate::snapshots::{Snapshot, Snapshots};
 use crate::transaction::LiveTransactions;
 
 /// How a coordinator runs.
@@ -66,6 +66,10 @@ pub struct ConnectedSession {
     /// When the client came, in microseconds since 1970 UTC.
     pub started_micros: i64,
     pub activity: Mutex<Activity>,
+    /// Empty for a connection without TLS.
+    pub tls: OnceLock<SessionTls>,
+    /// Snapshots exported by the open transaction, with their identifiers.
+    pub exported_snapshots: Mutex<Vec<(String, Arc<Snapshot>)>>,
 }
 
 impl ConnectedSession {
@@ -89,6 +93,8 @@ impl ConnectedSession {
             transaction_micros: activity.transaction_micros,
             query_micros: activity.query_micros,
             state_micros: activity.state_micros,
+            tls: self.tls.get().cloned(),
+            exported_snapshots: self.exported_snapshots.lock().iter().map(|(name, _)| name.clone()).collect(),
         }
     }
 }
@@ -263,6 +269,8 @@ impl Coordinator {
             statement: Mutex::new(CancellationToken::new()),
             connection: CancellationToken::new(),
             started_micros: now,
+            tls: OnceLock::new(),
+            exported_snapshots: Mutex::default(),
             activity: Mutex::new(Activity {
                 state: SessionState::Idle,
                 query: "".into(),

@@ -8,6 +8,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::datum::Datum;
 use common::error::Report;
@@ -16,8 +17,12 @@ use common::sqlstate::SqlState;
 use parking_lot::Mutex;
 use rpc::locks::{AdvisoryKey, LockMode, LockWait, WaitLimit};
 use rpc::worker_api::WorkerApi;
+use tokio_util::sync::CancellationToken;
 
 use crate::coordinator::{ConnectedSession, Coordinator};
+
+/// How often the keeper of advisory locks hears of the sessions that have some.
+const KEEP_SESSIONS: Duration = Duration::from_secs(1);
 
 /// How often a key is taken, in the two modes.
 #[derive(Clone, Copy, Default, Debug)]
@@ -271,6 +276,20 @@ impl Drop for SessionLocks {
                 tracing::debug!(%error, "a session's advisory locks stay until the worker forgets it");
             }
         });
+    }
+}
+
+/// Tells the keeper of advisory locks, until `stop`, which sessions live.
+pub async fn keep_sessions(coordinator: Arc<Coordinator>, stop: CancellationToken) {
+    while stop.run_until_cancelled(tokio::time::sleep(KEEP_SESSIONS)).await.is_some() {
+        let sessions: Vec<i32> = coordinator.advisory_sessions.lock().iter().copied().collect();
+        if sessions.is_empty() {
+            continue;
+        }
+        let Ok(worker) = keeper(&coordinator) else { continue };
+        if let Some(Err(error)) = stop.run_until_cancelled(worker.keep_sessions(sessions)).await {
+            tracing::debug!(%error, "the keeper of advisory locks does not answer");
+        }
     }
 }
 

@@ -31,12 +31,10 @@ use tokio_util::task::TaskTracker;
 use crate::coordinator::Coordinator;
 use crate::peers::tell_alive;
 use crate::schema_changes::tend_schema_changes;
-use crate::session_locks::keeper;
+use crate::session_locks::keep_sessions;
 use crate::snapshots::tell_oldest;
 use crate::transaction::keep_transactions_alive;
 
-/// How often the keeper of advisory locks hears of the sessions that have some.
-const KEEP_SESSIONS: Duration = Duration::from_secs(1);
 /// A client has this long to say who it is.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Sockets that have not said who they are, at once; one more is closed.
@@ -80,20 +78,6 @@ impl Coordinator {
             if let Err(error) = task.await {
                 tracing::error!(%error, "a task of the coordinator failed");
             }
-        }
-    }
-}
-
-/// Tells the keeper of advisory locks, until `stop`, which sessions live.
-async fn keep_sessions(coordinator: Arc<Coordinator>, stop: CancellationToken) {
-    while stop.run_until_cancelled(tokio::time::sleep(KEEP_SESSIONS)).await.is_some() {
-        let sessions: Vec<i32> = coordinator.advisory_sessions.lock().iter().copied().collect();
-        if sessions.is_empty() {
-            continue;
-        }
-        let Ok(worker) = keeper(&coordinator) else { continue };
-        if let Some(Err(error)) = stop.run_until_cancelled(worker.keep_sessions(sessions)).await {
-            tracing::debug!(%error, "the keeper of advisory locks does not answer");
         }
     }
 }

@@ -43,6 +43,20 @@ pub struct SessionInfo {
     pub transaction_micros: Option<i64>,
     pub query_micros: Option<i64>,
     pub state_micros: i64,
+    /// `None` for a connection without TLS.
+    pub tls: Option<SessionTls>,
+    /// Identifiers from `pg_export_snapshot` in the open transaction.
+    pub exported_snapshots: Vec<String>,
+}
+
+/// A connection's TLS parameters, as `pg_stat_ssl` shows them.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SessionTls {
+    pub version: String,
+    pub cipher: String,
+    pub bits: i32,
+    /// The subject of the client's certificate.
+    pub client_dn: Option<String>,
 }
 
 /// What of a session is ended.

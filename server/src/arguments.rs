@@ -40,6 +40,36 @@ pub(crate) enum Command {
     Worker(WorkerArguments),
     /// A node that clients talk to. A cluster has as many as it likes.
     Coordinator(CoordinatorArguments),
+    /// Verifies the checksums and the completeness of a stopped node's data directory; changes nothing.
+    Check(CheckArguments),
+    /// Creates the certificates that --cluster-tls takes.
+    Certs(CertsArguments),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CheckArguments {
+    /// The data directory of `start`, `catalog` or `worker` [default: partita-data].
+    #[arg(long, env = "PARTITA_DATA", value_name = "DIR")]
+    pub(crate) data: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) common: CommonArguments,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CertsArguments {
+    /// Where the files go; created if it is not there.
+    #[arg(value_name = "DIR")]
+    pub(crate) directory: PathBuf,
+    /// The names and addresses under which nodes reach each other.
+    #[arg(value_name = "HOST", required = true)]
+    pub(crate) hosts: Vec<String>,
+}
+
+#[derive(Debug, Default, Args)]
+pub(crate) struct ClusterArguments {
+    /// A directory from `partita certs`: nodes use mutual TLS, and refuse whoever has no certificate of the cluster.
+    #[arg(long, env = "PARTITA_CLUSTER_TLS", value_name = "DIR")]
+    pub(crate) cluster_tls: Option<PathBuf>,
 }
 
 #[derive(Debug, Default, Args)]
@@ -60,7 +90,7 @@ pub(crate) struct ClientArguments {
     /// Connections at once [default: 2000].
     #[arg(long, env = "PARTITA_CONNECTIONS_MAX", value_name = "N")]
     pub(crate) connections_max: Option<u64>,
-    /// Memory that statements may use together, in MB [default: 1024].
+    /// The memory budget of this process, in MB: statements, and the caches of its workers [default: 1024].
     #[arg(long, env = "PARTITA_MEMORY_MB", value_name = "MB")]
     pub(crate) memory_mb: Option<u64>,
 }
@@ -91,6 +121,8 @@ pub(crate) struct CatalogArguments {
     #[arg(long, env = "PARTITA_RPC", value_name = "HOST:PORT")]
     pub(crate) rpc: Option<String>,
     #[command(flatten)]
+    pub(crate) cluster: ClusterArguments,
+    #[command(flatten)]
     pub(crate) common: CommonArguments,
 }
 
@@ -111,6 +143,11 @@ pub(crate) struct WorkerArguments {
     /// Groups of this worker's partitions; can grow, not shrink [default: 4].
     #[arg(long, env = "PARTITA_GROUPS", value_name = "N")]
     pub(crate) groups: Option<u64>,
+    /// The memory budget of this process, in MB: fragments of statements, and caches [default: 1024].
+    #[arg(long, env = "PARTITA_MEMORY_MB", value_name = "MB")]
+    pub(crate) memory_mb: Option<u64>,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArguments,
     #[command(flatten)]
     pub(crate) common: CommonArguments,
 }
@@ -128,6 +165,8 @@ pub(crate) struct CoordinatorArguments {
     pub(crate) advertise: Option<String>,
     #[command(flatten)]
     pub(crate) client: ClientArguments,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArguments,
     #[command(flatten)]
     pub(crate) common: CommonArguments,
 }

@@ -9,6 +9,7 @@ use crate::arguments::{
 };
 use crate::error::{ServerError, plain};
 
+const DATA: &str = "partita-data";
 const LISTEN: &str = "127.0.0.1:5432";
 const CATALOG_RPC: &str = "127.0.0.1:7400";
 const ANY_RPC: &str = "127.0.0.1:0";
@@ -35,6 +36,8 @@ pub(crate) enum Settings {
     Catalog(CatalogSettings),
     Worker(WorkerSettings),
     Coordinator(CoordinatorSettings),
+    Check { data: PathBuf },
+    Certs { directory: PathBuf, hosts: Vec<String> },
 }
 
 #[derive(Debug)]
@@ -57,21 +60,25 @@ pub(crate) struct StartSettings {
 pub(crate) struct CatalogSettings {
     pub(crate) data: PathBuf,
     pub(crate) rpc: String,
+    pub(crate) cluster_tls: Option<PathBuf>,
 }
 
 #[derive(Debug)]
 pub(crate) struct WorkerSettings {
     pub(crate) data: PathBuf,
     pub(crate) rpc: String,
+    pub(crate) cluster_tls: Option<PathBuf>,
     pub(crate) join: String,
     pub(crate) advertise: Option<String>,
     pub(crate) groups: u32,
+    pub(crate) memory_bytes_max: usize,
 }
 
 #[derive(Debug)]
 pub(crate) struct CoordinatorSettings {
     pub(crate) join: String,
     pub(crate) rpc: String,
+    pub(crate) cluster_tls: Option<PathBuf>,
     pub(crate) advertise: Option<String>,
     pub(crate) client: ClientSettings,
 }
@@ -90,6 +97,7 @@ struct File {
     rpc: Option<String>,
     advertise: Option<String>,
     join: Option<String>,
+    cluster_tls: Option<PathBuf>,
 }
 
 impl File {
@@ -118,6 +126,8 @@ impl Config {
             Command::Catalog(a) => &a.common,
             Command::Worker(a) => &a.common,
             Command::Coordinator(a) => &a.common,
+            Command::Check(a) => &a.common,
+            Command::Certs(_) => &CommonArguments::default(),
         };
         let CommonArguments { config, log } = common;
         let file = File::load(config.as_deref())?;
@@ -127,6 +137,8 @@ impl Config {
             Command::Catalog(arguments) => Settings::Catalog(catalog(arguments, file)),
             Command::Worker(arguments) => Settings::Worker(worker(arguments, file)?),
             Command::Coordinator(arguments) => Settings::Coordinator(coordinator(arguments, file)?),
+            Command::Check(arguments) => Settings::Check { data: arguments.data.or(file.data).unwrap_or_else(|| DATA.into()) },
+            Command::Certs(arguments) => Settings::Certs { directory: arguments.directory, hosts: arguments.hosts },
         };
         Ok(Self { log, settings })
     }
@@ -135,7 +147,7 @@ impl Config {
 fn start(arguments: StartArguments, file: File) -> Result<StartSettings, ServerError> {
     let client = client(arguments.client, &file)?;
     Ok(StartSettings {
-        data: arguments.data.or(file.data).unwrap_or_else(|| "partita-data".into()),
+        data: arguments.data.or(file.data).unwrap_or_else(|| DATA.into()),
         workers: arguments.workers.or(file.workers).map(|n| within("workers", n, 1, WORKERS_MAX)).transpose()?.map(small),
         groups: groups(arguments.groups.or(file.groups))?,
         client,
@@ -145,6 +157,7 @@ fn start(arguments: StartArguments, file: File) -> Result<StartSettings, ServerE
 fn catalog(arguments: CatalogArguments, file: File) -> CatalogSettings {
     CatalogSettings {
         data: arguments.data.or(file.data).unwrap_or_else(|| "partita-catalog".into()),
+        cluster_tls: arguments.cluster.cluster_tls.or(file.cluster_tls),
         rpc: arguments.rpc.or(file.rpc).unwrap_or_else(|| CATALOG_RPC.to_owned()),
     }
 }
@@ -152,9 +165,11 @@ fn catalog(arguments: CatalogArguments, file: File) -> CatalogSettings {
 fn worker(arguments: WorkerArguments, file: File) -> Result<WorkerSettings, ServerError> {
     Ok(WorkerSettings {
         data: arguments.data.or(file.data).unwrap_or_else(|| "partita-worker".into()),
+        cluster_tls: arguments.cluster.cluster_tls.or(file.cluster_tls),
         rpc: arguments.rpc.or(file.rpc).unwrap_or_else(|| ANY_RPC.to_owned()),
         join: arguments.join.or(file.join).unwrap_or_else(|| CATALOG_RPC.to_owned()),
         advertise: arguments.advertise.or(file.advertise),
+        memory_bytes_max: memory(arguments.memory_mb.or(file.memory_mb))?,
         groups: groups(arguments.groups.or(file.groups))?,
     })
 }
@@ -163,6 +178,7 @@ fn coordinator(arguments: CoordinatorArguments, file: File) -> Result<Coordinato
     let client = client(arguments.client, &file)?;
     Ok(CoordinatorSettings {
         join: arguments.join.or(file.join).unwrap_or_else(|| CATALOG_RPC.to_owned()),
+        cluster_tls: arguments.cluster.cluster_tls.or(file.cluster_tls),
         rpc: arguments.rpc.or(file.rpc).unwrap_or_else(|| ANY_RPC.to_owned()),
         advertise: arguments.advertise.or(file.advertise),
         client,
@@ -171,13 +187,15 @@ fn coordinator(arguments: CoordinatorArguments, file: File) -> Result<Coordinato
 
 fn client(arguments: ClientArguments, file: &File) -> Result<ClientSettings, ServerError> {
     let connections = arguments.connections_max.or(file.connections_max).unwrap_or(CONNECTIONS);
-    let memory = arguments.memory_mb.or(file.memory_mb).unwrap_or(MEMORY_MB);
-    let memory = within("memory_mb", memory, MEMORY_MB_MIN, MEMORY_MB_MAX)?;
     Ok(ClientSettings {
         listen: arguments.listen.or_else(|| file.listen.clone()).unwrap_or_else(|| LISTEN.to_owned()),
         connections_max: size(within("connections_max", connections, 1, CONNECTIONS_MAX)?),
-        memory_bytes_max: size(memory << 20),
+        memory_bytes_max: memory(arguments.memory_mb.or(file.memory_mb))?,
     })
+}
+
+fn memory(asked_mb: Option<u64>) -> Result<usize, ServerError> {
+    Ok(size(within("memory_mb", asked_mb.unwrap_or(MEMORY_MB), MEMORY_MB_MIN, MEMORY_MB_MAX)? << 20))
 }
 
 fn groups(asked: Option<u64>) -> Result<u32, ServerError> {
@@ -218,7 +236,7 @@ mod tests {
     #[test]
     fn the_example_has_every_key_and_says_the_defaults() {
         let untouched = File::parse(EXAMPLE).unwrap();
-        assert!(format!("{untouched:?}").matches("None").count() == 10, "{untouched:?}");
+        assert!(format!("{untouched:?}").matches("None").count() == 11, "{untouched:?}");
         let is_key = |line: &str| line.strip_prefix("# ").is_some_and(|l| l.split_once(" = ").is_some_and(|(k, _)| !k.contains(' ')));
         let switched_on: Vec<&str> = EXAMPLE.lines().map(|l| if is_key(l) { &l[2..] } else { l }).collect();
         let all = File::parse(&switched_on.join("\n")).unwrap();

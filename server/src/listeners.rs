@@ -1,5 +1,8 @@
 //! Ports, and the addresses that are told to others.
 
+pub(crate) mod certs;
+pub(crate) mod clients;
+
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 

@@ -59,6 +59,8 @@ fn run(arguments: Arguments) -> Result<(), ServerError> {
             Settings::Catalog(settings) => nodes::catalog::run(settings, stop).await,
             Settings::Worker(settings) => nodes::worker::run(settings, stop).await,
             Settings::Coordinator(settings) => nodes::coordinator::run(settings, stop).await,
+            Settings::Check { .. } => Err(ServerError::part("cannot check")(common::error::Report::unsupported("partita check"))),
+            Settings::Certs { directory, hosts } => listeners::certs::run(&directory, &hosts),
         }
     })
 }

@@ -38,6 +38,8 @@ pub fn command(arguments: &[&str]) -> Command {
         command.env_remove(name);
     }
     let log = std::env::var("PARTITA_TEST_LOG").unwrap_or_else(|_| "warn".to_owned());
+    // A server that is killed would leave its Unix socket behind.
+    command.env("PARTITA_SOCKET_DIR", "");
     command.env("RUST_LOG", log).env("RUST_BACKTRACE", "1");
     command
 }

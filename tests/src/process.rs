@@ -25,6 +25,8 @@ pub enum Signal {
     Stop,
     /// Lets it go on.
     Continue,
+    /// Asks it to read its certificates again.
+    Hangup,
 }
 
 impl Signal {
@@ -35,6 +37,7 @@ impl Signal {
             Self::Kill => "-KILL",
             Self::Stop => "-STOP",
             Self::Continue => "-CONT",
+            Self::Hangup => "-HUP",
         }
     }
 }

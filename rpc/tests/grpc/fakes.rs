@@ -410,5 +410,7 @@ pub(crate) fn session() -> SessionInfo {
         transaction_micros: Some(2),
         query_micros: None,
         state_micros: 3,
+        tls: None,
+        exported_snapshots: vec!["snapshot".to_owned()],
     }
 }

@@ -12,10 +12,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::{ClientSettings, CoordinatorSettings};
 use crate::error::ServerError;
+use crate::listeners::clients::Clients;
 use crate::{listeners, nodes};
 
 pub(crate) async fn run(settings: CoordinatorSettings, stop: CancellationToken) -> Result<(), ServerError> {
-    let clients = listeners::bind(&settings.client.listen).await?;
+    let clients = Clients::bind(&settings.client).await?;
     let nodes_port = listeners::bind(&settings.rpc).await?;
     let address = listeners::advertised(nodes_port.address, settings.advertise.as_deref())?;
     let catalog = CatalogClient::new(&settings.join).map_err(|error| ServerError::part("cannot join the cluster")(error.into()))?;
@@ -32,8 +33,9 @@ pub(crate) async fn run(settings: CoordinatorSettings, stop: CancellationToken) 
     let api = Arc::clone(&coordinator) as Arc<dyn CoordinatorApi>;
     let served = Served { coordinator: Some(api), ..Served::default() };
     common::tasks::spawn("rpc", rpc::grpc::serve(nodes_port.listener, served, stop.clone()));
-    let serving = common::tasks::spawn("clients", coordinator.serve(clients.listener, stop.clone()));
-    listeners::say_ready(&format!("partita coordinator is ready: {}", listeners::psql(clients.address)));
+    let psql = listeners::psql(clients.address());
+    let serving = clients.serve(coordinator, stop.clone()).await?;
+    listeners::say_ready(&format!("partita coordinator is ready: {psql}"));
     nodes::served(&stop, "the coordinator", serving).await
 }
 

@@ -14,10 +14,11 @@ use tokio_util::sync::CancellationToken;
 use crate::config::StartSettings;
 use crate::data_directory::DataDirectory;
 use crate::error::ServerError;
+use crate::listeners::clients::Clients;
 use crate::{listeners, nodes};
 
 pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Result<(), ServerError> {
-    let clients = listeners::bind(&settings.client.listen).await?;
+    let clients = Clients::bind(&settings.client).await?;
     let data = DataDirectory::claim(&settings.data, "start")?;
     let count = data.workers(settings.workers)?;
     let clock = nodes::clock();
@@ -58,8 +59,9 @@ pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Res
         }
     }
 
-    let serving = common::tasks::spawn("clients", coordinator.serve(clients.listener, stop.clone()));
-    listeners::say_ready(&format!("partita is ready: {}", listeners::psql(clients.address)));
+    let psql = listeners::psql(clients.address());
+    let serving = clients.serve(coordinator, stop.clone()).await?;
+    listeners::say_ready(&format!("partita is ready: {psql}"));
     let served = nodes::served(&stop, "the coordinator", serving).await;
     workers.shut_down().await;
     service.shut_down();
