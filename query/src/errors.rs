@@ -1,9 +1,14 @@
 //! DataFusion's errors as reports. An error of ours travels inside DataFusion as a boxed [`Report`] and comes out unchanged.
 
+use std::io;
+
 use arrow::error::ArrowError;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use datafusion::error::DataFusionError;
+
+/// The only files that plans use are those that they spill into.
+const SPILL_FAILED: &str = "could not use a temporary file";
 
 /// The report of an error.
 pub fn report(error: &DataFusionError) -> Report {
@@ -13,9 +18,10 @@ pub fn report(error: &DataFusionError) -> Report {
         DataFusionError::Context(_, inner) | DataFusionError::Diagnostic(_, inner) => report(inner),
         DataFusionError::Shared(inner) => report(inner),
         DataFusionError::Collection(errors) => errors.first().map_or_else(|| Report::internal("an empty list of errors"), report),
-        DataFusionError::ResourcesExhausted(message) => {
-            Report::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(first_line(message))
-        }
+        DataFusionError::ResourcesExhausted(message) => Report::new(SqlState::OUT_OF_MEMORY, "out of memory")
+            .with_detail(first_line(message))
+            .with_hint("Start the server with a larger --memory-mb."),
+        DataFusionError::IoError(inner) => io_report(SPILL_FAILED, inner),
         DataFusionError::NotImplemented(message) => {
             Report::new(SqlState::FEATURE_NOT_SUPPORTED, "this form of query is not supported").with_detail(first_line(message))
         }
@@ -42,6 +48,16 @@ pub fn raise(report: Report) -> DataFusionError {
     DataFusionError::External(Box::new(report))
 }
 
+/// The report of a failed operation on a file.
+pub(crate) fn io_report(what: &str, error: &io::Error) -> Report {
+    // DataFusion wraps the error of a spill file in its own, and that in an `io::Error` again.
+    if let Some(DataFusionError::IoError(inner)) = error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        return io_report(what, inner);
+    }
+    let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge);
+    Report::new(if is_full { SqlState::DISK_FULL } else { SqlState::IO_ERROR }, format!("{what}: {error}"))
+}
+
 fn external(error: &(dyn std::error::Error + 'static)) -> Report {
     if let Some(report) = error.downcast_ref::<Report>() {
         return report.clone();
@@ -62,6 +78,9 @@ fn arrow(error: &ArrowError) -> Report {
     match error {
         ArrowError::DivideByZero => Report::new(SqlState::DIVISION_BY_ZERO, "division by zero"),
         ArrowError::ArithmeticOverflow(_) => Report::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range"),
+        ArrowError::OffsetOverflowError(_) => Report::new(SqlState::OUT_OF_MEMORY, "out of memory")
+            .with_detail("The values of one column that an operator holds at a time take more than 2 GB."),
+        ArrowError::IoError(_, inner) => io_report(SPILL_FAILED, inner),
         ArrowError::ExternalError(inner) => external(inner.as_ref()),
         other => Report::internal(other.to_string()),
     }

@@ -4,15 +4,14 @@ use std::sync::Arc;
 
 use common::error::Report;
 use datafusion::execution::TaskContext;
-use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion::prelude::SessionConfig;
 use functions::context::SessionSettings;
 use futures::StreamExt;
 use rpc::worker_api::{Answer, BatchStream, FragmentPlan, FragmentRequest};
 
 use crate::codec;
 use crate::errors::report;
+use crate::memory;
 use crate::scan::ScanSource;
 use crate::scan_exec::FragmentContext;
 use crate::scatter_exec::LocalFragment;
@@ -21,9 +20,9 @@ use crate::scatter_exec::LocalFragment;
 pub fn run(request: FragmentRequest, source: Arc<dyn ScanSource>) -> Answer<BatchStream> {
     let settings =
         SessionSettings::from_bytes(&request.settings).ok_or_else(|| Report::internal("the settings of a fragment cannot be read"))?;
-    let mut config = SessionConfig::new().with_extension(Arc::new(FragmentContext { read: request.context, source }));
+    let mut config = memory::session_config().with_extension(Arc::new(FragmentContext { read: request.context, source }));
     config.options_mut().extensions.insert(settings);
-    let context = Arc::new(TaskContext::default().with_session_config(config).with_runtime(Arc::new(RuntimeEnv::default())));
+    let context = Arc::new(memory::task(config, memory::runtime()));
     let plan = decoded(&request.plan, &context)?;
     let output = usize::try_from(request.output).unwrap_or(usize::MAX);
     if output >= plan.properties().partitioning.partition_count() {

@@ -14,6 +14,7 @@
 //! - `correlation`, `correlated_names`: which correlated subqueries become joins, and by what names; `apply`, `apply_exec`: the dependent join for all others;
 //!   `apply_placement`: for which rows it runs.
 //! - [`fragment`]: runs a fragment on a worker. [`codec`]: plans to bytes and back. [`errors`]: DataFusion's errors to reports.
+//! - [`memory`]: the budget that statements share, and spilling.
 //! - [`explain`]: plans as text.
 //! - [`row_expression`]: expressions over one row. [`stored_expression`]: those that the catalog keeps for indexes; `index_conditions`: which conditions
 //!   of a query they answer.
@@ -40,6 +41,7 @@ pub mod index_lookup;
 mod join_keys;
 pub mod layout;
 mod lost_order;
+pub mod memory;
 mod partition_pruning;
 pub mod planner;
 mod projection_placement;

@@ -7,9 +7,6 @@ use common::error::{Report, SqlError};
 use common::types::SqlType;
 use datafusion::common::{ParamValues, ScalarValue};
 use datafusion::error::Result;
-use datafusion::execution::TaskContext;
-use datafusion::execution::memory_pool::FairSpillPool;
-use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
 use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
@@ -42,6 +39,7 @@ use crate::filter_placement::PlaceFilters;
 use crate::gather::{GatherUnions, streams};
 use crate::join_keys::KeysOfEqualities;
 use crate::lost_order::{KeepWrittenSorts, SortWhereOrderIsLost};
+use crate::memory;
 use crate::projection_placement::PlaceProjections;
 use crate::recursion::OwnRecursion;
 use crate::scatter_rule::{Colocate, PushIntoScatter};
@@ -53,23 +51,20 @@ const READ_AHEAD_BYTES: usize = 4 << 20;
 
 type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
-/// One shared, trimmed session state, and the memory that statements share.
+/// One shared, trimmed session state.
 #[derive(Debug)]
 pub struct Planner {
     state: SessionState,
-    runtime: Arc<RuntimeEnv>,
     analyzer: Analyzer,
     /// The rules for a plan that is optimised but for its parameters.
     simplifier: Arc<Optimizer>,
 }
 
 impl Planner {
-    /// A planner whose statements use `memory_bytes_max` together; what is more goes to temporary files.
-    pub fn new(memory_bytes_max: usize) -> Result<Self, Report> {
-        let pool = Arc::new(FairSpillPool::new(memory_bytes_max));
-        let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).build_arc().map_err(|e| report(&e))?;
+    /// A planner whose statements share the budget of the process ([`memory::configure`]).
+    pub fn new(_memory_bytes_max: usize) -> Result<Self, Report> {
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        let mut config = SessionConfig::new().with_target_partitions(cores.max(2)).with_information_schema(false);
+        let mut config = memory::session_config().with_target_partitions(cores.max(2)).with_information_schema(false);
         let options = config.options_mut();
         // A scan's streams are as many as its workers have cores; dealing them round again would only part the operators from the data.
         options.optimizer.enable_round_robin_repartition = false;
@@ -86,13 +81,13 @@ impl Planner {
         let simplifier = Arc::new(simplifier);
         let state = SessionStateBuilder::new()
             .with_config(config)
-            .with_runtime_env(Arc::clone(&runtime))
+            .with_runtime_env(memory::runtime())
             .with_analyzer_rules(Vec::new())
             .with_optimizer_rules(logical_rules())
             .with_query_planner(Arc::new(QueryPlanner::new(Arc::clone(&simplifier))))
             .with_physical_optimizer_rules(physical_rules())
             .build();
-        Ok(Self { state, runtime, analyzer, simplifier })
+        Ok(Self { state, analyzer, simplifier })
     }
 
     fn state_for(&self, context: &Arc<StatementContext>) -> SessionState {
@@ -153,7 +148,7 @@ impl Planner {
 
     /// Starts the operators; batches come as they are asked for.
     pub fn execute(&self, plan: Arc<dyn ExecutionPlan>, context: &Arc<StatementContext>) -> Result<BatchStream, Report> {
-        let task = TaskContext::default().with_session_config(self.config_for(context)).with_runtime(Arc::clone(&self.runtime));
+        let task = memory::task(self.config_for(context), memory::runtime());
         let streams = streams(&plan, &Arc::new(task)).map_err(|e| report(&e))?;
         Ok(futures::stream::iter(streams).flatten().map(|batch| batch.map_err(|e| report(&e))).boxed())
     }

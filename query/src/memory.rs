@@ -1,0 +1,131 @@
+//! The memory budget of statements: one for the process, shared by the plans of its coordinator and the fragments of its workers.
+//!
+//! Whatever grows with the data holds a reservation in one pool (`pool`). DataFusion's operators reserve by themselves; other code uses a
+//! [`Reservation`]. What is refused either spills ([`Spool`], [`SpillFile`], and DataFusion's sorts and aggregates) or fails with 53200.
+//! Batches on their way between operators are not reserved: they are kept small instead (`batch_limits`).
+
+mod pool;
+mod spill;
+
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+use std::sync::{Arc, LazyLock};
+
+use arc_swap::ArcSwap;
+use common::error::Report;
+use datafusion::error::Result;
+use datafusion::execution::TaskContext;
+use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
+use datafusion::prelude::SessionConfig;
+
+use crate::errors::{io_report, report};
+use pool::StatementPool;
+pub use spill::{Extent, SpillFile, Spool};
+
+/// The budget of a process that never calls [`configure`].
+const DEFAULT_BYTES: usize = 1 << 30;
+/// So many full batches fit into the budget, within the bounds below.
+const BATCHES_PER_BUDGET: usize = 256;
+const BATCH_BYTES_MIN: usize = 128 << 10;
+const BATCH_BYTES_MAX: usize = 4 << 20;
+/// Sorted runs that are merged at once. Each takes four batches of memory.
+const MERGED_RUNS_MAX: usize = 8;
+/// The size of all spill files together.
+const SPILL_BYTES_MAX: u64 = 100 << 30;
+
+static BUDGET: LazyLock<ArcSwap<Budget>> = LazyLock::new(|| {
+    let budget = Budget::new(DEFAULT_BYTES, DiskManagerMode::OsTmpDirectory);
+    ArcSwap::from_pointee(budget.expect("without a directory nothing is created that could fail"))
+});
+
+struct Budget {
+    runtime: Arc<RuntimeEnv>,
+    /// The same pool, for operators that must fail rather than spill.
+    runtime_without_spilling: Arc<RuntimeEnv>,
+    batch_bytes: usize,
+}
+
+impl Budget {
+    fn new(bytes: usize, spill: DiskManagerMode) -> Result<Self> {
+        let pool = Arc::new(StatementPool::new(bytes));
+        let runtime = |disk| RuntimeEnvBuilder::new().with_memory_pool(Arc::clone(&pool) as _).with_disk_manager_builder(disk).build_arc();
+        let disk = DiskManagerBuilder::default().with_max_spill_merge_fan_in(MERGED_RUNS_MAX).with_max_temp_directory_size(SPILL_BYTES_MAX);
+        Ok(Self {
+            runtime: runtime(disk.with_mode(spill))?,
+            runtime_without_spilling: runtime(DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled))?,
+            batch_bytes: (bytes / BATCHES_PER_BUDGET).clamp(BATCH_BYTES_MIN, BATCH_BYTES_MAX),
+        })
+    }
+}
+
+/// Sets the memory that the statements of this process may use together, and the directory that they spill into. Called once, at start.
+///
+/// The directory is removed with all that is in it, and created again for the owner alone.
+pub fn configure(statements_bytes: usize, spill_directory: &Path) -> Result<(), Report> {
+    let cleared = match std::fs::remove_dir_all(spill_directory) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
+        _ => std::fs::DirBuilder::new().recursive(true).mode(0o700).create(spill_directory),
+    };
+    cleared.map_err(|error| io_report(&format!("could not create directory \"{}\"", spill_directory.display()), &error))?;
+    let budget = Budget::new(statements_bytes, DiskManagerMode::Directories(vec![spill_directory.to_owned()]));
+    BUDGET.store(Arc::new(budget.map_err(|e| report(&e))?));
+    Ok(())
+}
+
+/// The size in bytes that batches are kept to.
+pub fn batch_bytes() -> usize {
+    BUDGET.load().batch_bytes
+}
+
+pub(crate) fn runtime() -> Arc<RuntimeEnv> {
+    Arc::clone(&BUDGET.load().runtime)
+}
+
+pub(crate) fn runtime_without_spilling() -> Arc<RuntimeEnv> {
+    Arc::clone(&BUDGET.load().runtime_without_spilling)
+}
+
+/// DataFusion's settings for plans that run under the budget.
+pub(crate) fn session_config() -> SessionConfig {
+    // The pool keeps room for merging; a fixed amount for each sort would refuse many small sorts at a time.
+    SessionConfig::new().with_sort_spill_reservation_bytes(0)
+}
+
+/// A task with these settings. `TaskContext::default` would build a runtime and settings of its own first.
+pub(crate) fn task(config: SessionConfig, runtime: Arc<RuntimeEnv>) -> TaskContext {
+    use std::collections::HashMap;
+    TaskContext::new(None, String::new(), config, HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new(), runtime)
+}
+
+/// A part of the budget, which is given back when this is dropped.
+#[derive(Debug)]
+pub struct Reservation(MemoryReservation);
+
+impl Reservation {
+    /// For data that has to stay in memory. `purpose` names it in the error.
+    pub fn new(purpose: &'static str) -> Self {
+        Self(MemoryConsumer::new(purpose).register(&BUDGET.load().runtime.memory_pool))
+    }
+
+    /// For data that goes to a file when it is refused, which happens before the budget is used up.
+    pub fn spillable(purpose: &'static str) -> Self {
+        Self(MemoryConsumer::new(purpose).with_can_spill(true).register(&BUDGET.load().runtime.memory_pool))
+    }
+
+    /// Takes more, or fails with 53200.
+    pub fn grow(&self, bytes: usize) -> Result<(), Report> {
+        self.0.try_grow(bytes).map_err(|e| report(&e))
+    }
+
+    /// Takes or gives back the difference to `bytes`, or fails with 53200.
+    pub fn resize(&self, bytes: usize) -> Result<(), Report> {
+        self.0.try_resize(bytes).map_err(|e| report(&e))
+    }
+
+    /// Gives some back.
+    pub fn shrink(&self, bytes: usize) {
+        self.0.shrink(bytes.min(self.0.size()));
+    }
+}

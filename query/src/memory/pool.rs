@@ -1,0 +1,102 @@
+//! The pool that grants and refuses reservations.
+//!
+//! Reservations are granted in the order in which they come, up to the limit. Those that can spill count twice: sorting and writing out what
+//! they hold takes as much again, and the operators that cannot spill need the room.
+
+use std::fmt;
+
+use datafusion::error::{DataFusionError, Result};
+use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool, MemoryReservation, human_readable_size};
+use parking_lot::Mutex;
+
+/// A consumer with less than this fraction of the pool gains nothing by spilling: only the limit itself refuses it.
+const SMALL_CONSUMER_FRACTION: usize = 64;
+/// What one consumer holds before it spills. An aggregate puts all its groups into one batch, and a column of Arrow ends at 2 GB.
+const SPILLABLE_BYTES_MAX: usize = 1 << 30;
+
+#[derive(Debug)]
+pub(super) struct StatementPool {
+    limit: usize,
+    used: Mutex<Used>,
+}
+
+#[derive(Debug, Default)]
+struct Used {
+    total: usize,
+    /// The part of the total that can spill.
+    spillable: usize,
+}
+
+impl Used {
+    fn add(&mut self, reservation: &MemoryReservation, bytes: usize) {
+        self.total += bytes;
+        if reservation.consumer().can_spill() {
+            self.spillable += bytes;
+        }
+    }
+}
+
+impl StatementPool {
+    pub(super) fn new(limit: usize) -> Self {
+        Self { limit, used: Mutex::default() }
+    }
+
+    fn grants(&self, used: &Used, reservation: &MemoryReservation, bytes: usize) -> bool {
+        if used.total.saturating_add(bytes) > self.limit {
+            return false;
+        }
+        if !reservation.consumer().can_spill() || reservation.size() < self.limit / SMALL_CONSUMER_FRACTION {
+            return true;
+        }
+        used.total + used.spillable + 2 * bytes <= self.limit && reservation.size() + bytes <= SPILLABLE_BYTES_MAX
+    }
+}
+
+impl fmt::Display for StatementPool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl MemoryPool for StatementPool {
+    fn name(&self) -> &str {
+        "statements"
+    }
+
+    fn grow(&self, reservation: &MemoryReservation, additional: usize) {
+        self.used.lock().add(reservation, additional);
+    }
+
+    fn shrink(&self, reservation: &MemoryReservation, shrink: usize) {
+        let mut used = self.used.lock();
+        used.total -= shrink;
+        if reservation.consumer().can_spill() {
+            used.spillable -= shrink;
+        }
+    }
+
+    fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
+        let mut used = self.used.lock();
+        if additional == 0 || self.grants(&used, reservation, additional) {
+            used.add(reservation, additional);
+            return Ok(());
+        }
+        let total = used.total;
+        drop(used);
+        Err(DataFusionError::ResourcesExhausted(format!(
+            "Failed on a request of {} for {}: statements use {} of the {} that they may use together.",
+            human_readable_size(additional),
+            reservation.consumer().name(),
+            human_readable_size(total),
+            human_readable_size(self.limit),
+        )))
+    }
+
+    fn reserved(&self) -> usize {
+        self.used.lock().total
+    }
+
+    fn memory_limit(&self) -> MemoryLimit {
+        MemoryLimit::Finite(self.limit)
+    }
+}
