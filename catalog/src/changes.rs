@@ -99,7 +99,7 @@ impl Change {
 
 /// Changes as they travel.
 pub fn serialize(changes: &[Change]) -> Bytes {
-    rmp_serde::to_vec(changes).expect("plain data always serialises").into()
+    rmp_serde::to_vec_named(changes).expect("plain data always serialises").into()
 }
 
 /// Reads what [`serialize`] wrote.

@@ -4,6 +4,7 @@
 //! - [`changes`]: [`changes::Change`], what a proposal consists of.
 //! - [`state`]: [`state::CatalogState`], an immutable snapshot of everything, and `apply`, the pure function from a state and a list of
 //!   changes to the next state.
+//! - [`delta`]: the difference between two states, as it is stored and sent.
 //! - [`store`]: the catalog node's disk (redb): every change durable before it is visible.
 //! - [`service`]: [`service::CatalogService`], what a catalog node does: propose, watch, hand out timestamps and ids, register workers.
 //! - [`oracle`]: the timestamp oracle.
@@ -20,6 +21,7 @@
 pub mod changes;
 pub mod client;
 pub mod databases;
+pub mod delta;
 pub mod error;
 pub mod objects;
 pub mod operators;
