@@ -4,10 +4,11 @@ use std::pin::Pin;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use common::ids::{CatalogVersion, Oid, Timestamp, WorkerId};
+use common::ids::{CatalogVersion, LogPosition, Oid, Timestamp, WorkerId};
 use futures::Stream;
 use serde::{Deserialize, Serialize};
 
+use crate::identity::{CatalogPosition, ClusterId, NodeId, RunId};
 use crate::worker_api::Answer;
 
 /// A worker announces itself.
@@ -15,11 +16,39 @@ use crate::worker_api::Answer;
 pub struct RegisterRequest {
     /// The id that it got the first time, kept on its disk; `None` the first time.
     pub id: Option<WorkerId>,
+    /// Its directory.
+    pub node: NodeId,
+    /// The cluster that the directory belongs to; `None` the first time, and for a directory of format 1.
+    pub cluster: Option<ClusterId>,
+    /// The newest catalog state that it has noted on its disk.
+    pub seen: Option<CatalogPosition>,
+    /// The durable end of its log.
+    pub log_end: LogPosition,
     /// Where its rpc server listens; empty for a worker inside the catalog's own process.
     pub address: String,
     pub groups: u32,
     /// The highest commit timestamp in its log: the oracle starts above it.
     pub last_timestamp: Timestamp,
+}
+
+/// The catalog's answer to [`RegisterRequest`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Registration {
+    pub id: WorkerId,
+    pub cluster: ClusterId,
+    /// Names this run of the worker; the next registration ends it.
+    pub run: RunId,
+    /// The catalog's state that has the worker.
+    pub position: CatalogPosition,
+}
+
+/// A worker's sign of life.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Heartbeat {
+    pub worker: WorkerId,
+    pub run: RunId,
+    /// The durable end of its log: a directory with a shorter one is an old copy.
+    pub log_end: LogPosition,
 }
 
 /// What is asked of a sequence.
@@ -49,26 +78,41 @@ pub struct SequenceAnswer {
     pub increment: i64,
 }
 
-/// Catalog states as they come: first the current one, then each later one (or a later one standing for several).
-pub type StateStream = Pin<Box<dyn Stream<Item = Answer<Bytes>> + Send>>;
+/// The step to a later catalog state.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct CatalogUpdate {
+    pub cluster: ClusterId,
+    pub position: CatalogPosition,
+    /// The objects that have changed since the update before; in the first one of a watch, all of them.
+    pub delta: Bytes,
+}
+
+/// Updates as they come; one may stand for several versions.
+pub type UpdateStream = Pin<Box<dyn Stream<Item = Answer<CatalogUpdate>> + Send>>;
 
 /// What the catalog does. Two implementations: the catalog service itself (in one process), and the client over the network.
 #[async_trait]
 pub trait CatalogApi: Send + Sync {
     /// Makes one change (a serialised list that takes effect as a whole), if it can; `base` is the version that the proposer had seen.
     async fn propose(&self, base: CatalogVersion, changes: Bytes) -> Answer<CatalogVersion>;
-    /// Watches states (serialised).
-    async fn watch(&self) -> Answer<StateStream>;
+    /// Watches the state.
+    async fn watch(&self) -> Answer<UpdateStream>;
+    /// Refuses a caller that has seen a state which is not in this catalog's history. Asked before each call that comes over the network.
+    fn verify_position(&self, _seen: CatalogPosition) -> Answer<()> {
+        Ok(())
+    }
     /// Takes `count` timestamps, above all that were given before: the first of a run of consecutive ones.
     async fn timestamps(&self, count: u32) -> Answer<Timestamp>;
     /// Reserves `count` ids (oids, relation ids and partition ids come from one counter): the first of a run.
     async fn allocate_ids(&self, count: u32) -> Answer<u64>;
+    /// Reserves `count` numbers for sessions, from a counter of their own: the first of a run.
+    async fn allocate_session_numbers(&self, count: u32) -> Answer<u64>;
     /// Asks something of a sequence; what is handed out is durable as such before it is answered.
     async fn sequence(&self, sequence: Oid, call: SequenceCall) -> Answer<SequenceAnswer>;
-    /// Registers a worker; answers its id.
-    async fn register(&self, request: RegisterRequest) -> Answer<WorkerId>;
-    /// A worker is alive; one that is not heard of is marked down.
-    async fn heartbeat(&self, worker: WorkerId) -> Answer<()>;
+    /// Registers a worker, unless its directory is not the one that the cluster expects (55000).
+    async fn register(&self, request: RegisterRequest) -> Answer<Registration>;
+    /// A worker is alive; one that is not heard of is marked down. 55000 tells a worker that it must stop.
+    async fn heartbeat(&self, heartbeat: Heartbeat) -> Answer<()>;
     /// A coordinator is alive, and listens for others at this address (empty: it shares the catalog's process). One that is not heard of is forgotten, with what
     /// its open transactions have in the catalog.
     async fn coordinator_alive(&self, name: String, address: String) -> Answer<()>;

@@ -4,6 +4,7 @@ use async_trait::async_trait;
 use common::ids::{CatalogVersion, Oid};
 use serde::{Deserialize, Serialize};
 
+use crate::locks::{AdvisoryKey, LockMode};
 use crate::worker_api::Answer;
 
 /// What a session does, as `pg_stat_activity` names it.
@@ -80,6 +81,14 @@ pub struct Notified {
     pub messages: Vec<(String, String)>,
 }
 
+/// An advisory lock that a session holds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SessionLock {
+    pub session: i32,
+    pub key: AdvisoryKey,
+    pub mode: LockMode,
+}
+
 /// What a coordinator does. Two implementations: the coordinator itself, and the client over the network.
 #[async_trait]
 pub trait CoordinatorApi: Send + Sync {
@@ -91,6 +100,8 @@ pub trait CoordinatorApi: Send + Sync {
     async fn notify(&self, from: String, notified: Vec<Notified>) -> Answer<()>;
     /// Ends a session's statement, or the session; answers whether it is a session of this coordinator.
     async fn end_session(&self, pid: i32, end: SessionEnd) -> Answer<bool>;
+    /// The advisory locks of its sessions, for a worker that has restarted. A grant of the worker's earlier run that arrives later is asked for again.
+    async fn advisory_locks(&self) -> Answer<Vec<SessionLock>>;
     /// A client's cancel request; one with a wrong secret does nothing, as in PostgreSQL.
     async fn cancel(&self, pid: i32, secret: i32) -> Answer<()>;
 }

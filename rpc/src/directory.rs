@@ -9,7 +9,7 @@ use common::ids::WorkerId;
 use parking_lot::Mutex;
 
 use crate::error::RpcError;
-use crate::grpc::{CoordinatorClient, WorkerClient};
+use crate::grpc::{CoordinatorClient, Membership, WorkerClient};
 use crate::worker_api::{Answer, WorkerApi};
 
 /// Finds workers. An unknown or unreachable one is an error of class 08.
@@ -18,6 +18,10 @@ pub trait WorkerDirectory: Send + Sync {
     fn worker(&self, id: WorkerId) -> Answer<Arc<dyn WorkerApi>>;
     /// Whether the worker runs in this process, so that plans and batches pass without a copy.
     fn is_local(&self, id: WorkerId) -> bool;
+    /// A directory of the coordinators of the same cluster.
+    fn coordinators(&self) -> CoordinatorDirectory {
+        CoordinatorDirectory::default()
+    }
 }
 
 #[derive(Clone)]
@@ -28,17 +32,20 @@ enum Entry {
 
 /// A directory that is kept up to date from outside: the workers of this process, and those that the catalog tells of. Reads take no lock.
 #[derive(Default)]
-pub struct DynamicDirectory(ArcSwap<HashMap<WorkerId, Entry>>);
+pub struct DynamicDirectory {
+    entries: ArcSwap<HashMap<WorkerId, Entry>>,
+    membership: Membership,
+}
 
 impl DynamicDirectory {
     /// A directory of nothing.
-    pub fn new() -> Self {
-        Self::default()
+    pub fn new(membership: Membership) -> Self {
+        Self { entries: ArcSwap::default(), membership }
     }
 
     /// From now on the worker is this object, whatever the catalog says of its address.
     pub fn set_local(&self, id: WorkerId, worker: Arc<dyn WorkerApi>) {
-        self.0.rcu(|entries| {
+        self.entries.rcu(|entries| {
             let mut entries = HashMap::clone(entries);
             entries.insert(id, Entry::Local(Arc::clone(&worker)));
             entries
@@ -48,7 +55,7 @@ impl DynamicDirectory {
     /// These are the workers now, with their addresses. Who is at the same address keeps the connection; an address that cannot be one is
     /// left out, as is the empty one of a worker inside another process.
     pub fn update(&self, workers: &[(WorkerId, String)]) {
-        self.0.rcu(|old| {
+        self.entries.rcu(|old| {
             let local = old.iter().filter(|(_, entry)| matches!(entry, Entry::Local(_)));
             let mut entries: HashMap<WorkerId, Entry> = local.map(|(id, entry)| (*id, entry.clone())).collect();
             for (id, address) in workers {
@@ -57,7 +64,7 @@ impl DynamicDirectory {
                 }
                 let client = match old.get(id) {
                     Some(Entry::Remote(client)) if client.address() == address => Ok(Arc::clone(client)),
-                    _ => WorkerClient::new(*id, address).map(Arc::new),
+                    _ => WorkerClient::new(*id, address, &self.membership).map(Arc::new),
                 };
                 match client {
                     Ok(client) => _ = entries.insert(*id, Entry::Remote(client)),
@@ -71,17 +78,20 @@ impl DynamicDirectory {
 
 /// Connections to coordinators, by name.
 #[derive(Debug, Default)]
-pub struct CoordinatorDirectory(Mutex<HashMap<String, Arc<CoordinatorClient>>>);
+pub struct CoordinatorDirectory {
+    clients: Mutex<HashMap<String, Arc<CoordinatorClient>>>,
+    membership: Membership,
+}
 
 impl CoordinatorDirectory {
     /// Those of these (names with addresses) that can be called; connections to others are forgotten. One without an address is inside another process.
     pub fn clients<'a>(&self, known: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<Arc<CoordinatorClient>> {
-        let mut clients = self.0.lock();
+        let mut clients = self.clients.lock();
         let old = std::mem::take(&mut *clients);
         for (name, address) in known.filter(|(_, address)| !address.is_empty()) {
             let client = match old.get(name).filter(|client| client.address() == address) {
                 Some(client) => Ok(Arc::clone(client)),
-                None => CoordinatorClient::new(name, address).map(Arc::new),
+                None => CoordinatorClient::new(name, address, &self.membership).map(Arc::new),
             };
             match client {
                 Ok(client) => _ = clients.insert(name.to_owned(), client),
@@ -94,7 +104,7 @@ impl CoordinatorDirectory {
 
 impl WorkerDirectory for DynamicDirectory {
     fn worker(&self, id: WorkerId) -> Answer<Arc<dyn WorkerApi>> {
-        match self.0.load().get(&id) {
+        match self.entries.load().get(&id) {
             Some(Entry::Local(worker)) => Ok(Arc::clone(worker)),
             Some(Entry::Remote(client)) => Ok(Arc::clone(client) as Arc<dyn WorkerApi>),
             None => Err(RpcError::UnknownWorker(id).into()),
@@ -102,7 +112,11 @@ impl WorkerDirectory for DynamicDirectory {
     }
 
     fn is_local(&self, id: WorkerId) -> bool {
-        matches!(self.0.load().get(&id), Some(Entry::Local(_)))
+        matches!(self.entries.load().get(&id), Some(Entry::Local(_)))
+    }
+
+    fn coordinators(&self) -> CoordinatorDirectory {
+        CoordinatorDirectory { clients: Mutex::default(), membership: self.membership.clone() }
     }
 }
 
@@ -112,6 +126,6 @@ impl fmt::Debug for DynamicDirectory {
             Entry::Local(_) => "local".to_owned(),
             Entry::Remote(client) => client.address().to_owned(),
         };
-        f.debug_map().entries(self.0.load().iter().map(|(id, entry)| (id.0, names(entry)))).finish()
+        f.debug_map().entries(self.entries.load().iter().map(|(id, entry)| (id.0, names(entry)))).finish()
     }
 }

@@ -4,6 +4,9 @@ use common::error::SqlError;
 use common::ids::WorkerId;
 use common::sqlstate::SqlState;
 
+/// The code of a call that has reached another node than the one that was meant.
+pub const REFUSED: SqlState = SqlState::SQLSERVER_REJECTED_ESTABLISHMENT_OF_SQLCONNECTION;
+
 /// An error of the connection between two nodes; errors of the called node itself arrive as [`common::error::Report`].
 #[derive(Debug, thiserror::Error)]
 pub enum RpcError {
@@ -13,6 +16,14 @@ pub enum RpcError {
     /// The call never left this node.
     #[error("connection to {peer} failed: {cause}")]
     NotConnected { peer: String, cause: String },
+    /// Another node has answered, and has carried out nothing.
+    #[error("connection to {peer} failed: {cause}")]
+    Refused { peer: String, cause: String },
+    /// The called side of [`Self::Refused`]; the text continues "the node at that address".
+    #[error("{0}")]
+    Misaddressed(String),
+    #[error("could not use the cluster's certificates in \"{path}\": {cause}")]
+    Certificates { path: String, cause: String },
     #[error("worker {0} is not known")]
     UnknownWorker(WorkerId),
     #[error("address \"{address}\" of {peer} is not valid: {cause}")]
@@ -41,11 +52,12 @@ impl SqlError for RpcError {
             | Self::UnknownWorker(_)
             | Self::BadAddress { .. }
             | Self::NotServed(_) => SqlState::CONNECTION_FAILURE,
+            Self::Refused { .. } | Self::Misaddressed(_) => REFUSED,
             Self::Stopping => SqlState::ADMIN_SHUTDOWN,
             Self::TooLarge { .. } => SqlState::PROGRAM_LIMIT_EXCEEDED,
             Self::Decode(_) => SqlState::PROTOCOL_VIOLATION,
             Self::Encode(_) | Self::LocalPlan { .. } => SqlState::INTERNAL_ERROR,
-            Self::Serve(_) => SqlState::IO_ERROR,
+            Self::Serve(_) | Self::Certificates { .. } => SqlState::IO_ERROR,
         }
     }
 
@@ -57,7 +69,7 @@ impl SqlError for RpcError {
     }
 
     fn retryable(&self) -> bool {
-        matches!(self, Self::NotConnected { .. })
+        matches!(self, Self::NotConnected { .. } | Self::Refused { .. })
     }
 }
 

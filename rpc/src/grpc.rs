@@ -5,22 +5,31 @@
 //! cross as an Arrow IPC stream (`batches`).
 //!
 //! Invariants:
+//! - A call is carried out only if its protocol version, its cluster and its addressee are those of the node that receives it.
 //! - HTTP/2 windows are the only backpressure. Each stream has its own small window and the connection's is as good as unlimited, so that a
 //!   reader who stops reading holds up no other call of its connection, and holds [`STREAM_WINDOW`] bytes at most.
 //! - Dropping a client's future or stream resets the HTTP/2 stream, which drops the server's future or stream.
 //! - No call has a deadline, since a wait for a lock may be long. A peer that is gone is found by pings on the connection.
 
+use std::error::Error;
 use std::time::Duration;
 
 mod batches;
 mod calls;
 mod client;
+mod connection;
 mod envelope;
+#[doc(hidden)]
+pub mod fuzzing;
+mod membership;
 mod server;
 
 pub use client::{CatalogClient, CoordinatorClient, WorkerClient};
+pub use membership::Membership;
 pub use server::{Served, serve};
 
+/// The version of the messages. Nodes of different versions refuse each other; version 1 did not state its number.
+pub const PROTOCOL: u32 = 2;
 /// The largest message, in bytes; a larger answer or request is an error.
 pub const MESSAGE_MAX: usize = 256 << 20;
 /// A batch's bytes cross in messages of this size at most.
@@ -48,3 +57,13 @@ const STOP_CLOSE: Duration = Duration::from_secs(1);
 const SERVICE: &str = "partita.Node";
 const CALL_PATH: &str = "/partita.Node/Call";
 const STREAM_PATH: &str = "/partita.Node/Stream";
+
+fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    std::iter::successors(Some(error), |e: &&'a (dyn Error + 'static)| (*e).source())
+}
+
+/// The last of the chain says what happened, without the operating system's number; what stands above it says `transport error`.
+fn root_cause(error: &(dyn Error + 'static)) -> String {
+    let text = causes(error).last().unwrap_or(error).to_string().to_lowercase();
+    text.split(" (os error").next().unwrap_or_default().to_owned()
+}

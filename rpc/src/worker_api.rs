@@ -418,6 +418,8 @@ pub struct IndexFeedRequest {
     /// The watermark once these changes are in.
     pub up_to: Timestamp,
     pub changes: Vec<IndexFeedChange>,
+    /// Ends a rebuild: the source has sent all its entries again as of `up_to`, and its older ones are to be removed.
+    pub ends_rebuild: bool,
 }
 
 /// One entry's change, at the commit timestamp of the row's change.
@@ -434,6 +436,15 @@ pub struct IndexFeedChange {
 pub struct PartitionSize {
     pub rows: u64,
     pub bytes: u64,
+}
+
+/// What an operator asks of a worker's disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum StorageTask {
+    /// CHECKPOINT: flushes the memtables.
+    Checkpoint,
+    /// VACUUM FULL: returns the space of what was deleted before this timestamp, as far as no snapshot still sees it.
+    Compact(Timestamp),
 }
 
 /// What a worker does. Two implementations: the worker itself (in one process), and the client over the network.
@@ -492,4 +503,6 @@ pub trait WorkerApi: Send + Sync {
     async fn build_index(&self, catalog_version: CatalogVersion, index: Oid) -> Answer<Result<u64, WriteOutcome>>;
     /// Sizes of partitions (estimates).
     async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>) -> Answer<Vec<PartitionSize>>;
+    /// Carries out a task on the worker's disk, and returns when it is done.
+    async fn maintain(&self, task: StorageTask) -> Answer<()>;
 }

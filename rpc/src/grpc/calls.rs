@@ -4,28 +4,29 @@ use bytes::Bytes;
 use common::ids::{CatalogVersion, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
 use serde::{Deserialize, Serialize};
 
-use crate::catalog_api::{RegisterRequest, SequenceCall};
+use crate::catalog_api::{Heartbeat, RegisterRequest, SequenceCall};
 use crate::coordinator_api::{Notified, SessionEnd};
 use crate::error::RpcError;
+use crate::identity::CatalogPosition;
 use crate::locks::{AdvisoryKey, EndOfWait, LockMode, LockWait, WaitTicket};
 use crate::worker_api::{
     CommitRequest, FragmentPlan, FragmentRequest, GetRequest, IndexFeedRequest, LockRequest, LockTableRequest, Outcome, PrepareRequest,
-    RangeRequest, ReadContext, UndoRequest, WriteRequest,
+    RangeRequest, ReadContext, StorageTask, UndoRequest, WriteRequest,
 };
 
 /// A request with one answer.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Call {
-    Worker(WorkerCall),
-    Catalog(CatalogCall),
-    Coordinator(CoordinatorCall),
+    Worker { to: WorkerId, call: WorkerCall },
+    Catalog { seen: Option<CatalogPosition>, call: CatalogCall },
+    Coordinator { to: String, call: CoordinatorCall },
 }
 
 /// A request with many answers.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum StreamCall {
-    Fragment(EncodedFragment),
-    Watch,
+    Fragment { to: WorkerId, fragment: EncodedFragment },
+    Watch { seen: Option<CatalogPosition> },
 }
 
 /// The methods of [`crate::worker_api::WorkerApi`] that have one answer.
@@ -55,6 +56,7 @@ pub(crate) enum WorkerCall {
     IndexLag,
     BuildIndex(CatalogVersion, Oid),
     Sizes(Vec<(RelationId, PartitionId)>),
+    Maintain(StorageTask),
 }
 
 /// The methods of [`crate::catalog_api::CatalogApi`] that have one answer.
@@ -63,9 +65,10 @@ pub(crate) enum CatalogCall {
     Propose(CatalogVersion, Bytes),
     Timestamps(u32),
     AllocateIds(u32),
+    AllocateSessionNumbers(u32),
     Sequence(Oid, SequenceCall),
     Register(RegisterRequest),
-    Heartbeat(WorkerId),
+    Heartbeat(Heartbeat),
     CoordinatorAlive(String, String),
     VotesDecided(WorkerId, Timestamp),
     OldestSnapshot(String, Timestamp),
@@ -78,6 +81,7 @@ pub(crate) enum CoordinatorCall {
     SessionsAt(CatalogVersion),
     Notify(String, Vec<Notified>),
     EndSession(i32, SessionEnd),
+    AdvisoryLocks,
     Cancel(i32, i32),
 }
 

@@ -1,160 +1,50 @@
-//! The calling side: one client for each node, over two connections (calls, streams), so that batches do not stand before a small answer.
+//! The calling side: each role's trait over a [`Connection`].
 
-use std::error::Error;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use common::error::Report;
 use common::ids::{CatalogVersion, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
 use futures::{StreamExt, TryStreamExt};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
-use tonic::client::Grpc;
-use tonic::codegen::http::uri::PathAndQuery;
-use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, ConnectError, Request, Status, Streaming};
-use tonic_prost::ProstCodec;
 
-use crate::catalog_api::{CatalogApi, RegisterRequest, SequenceAnswer, SequenceCall, StateStream};
-use crate::coordinator_api::{CoordinatorApi, Notified, SessionEnd, SessionInfo};
+use crate::catalog_api::{CatalogApi, CatalogUpdate, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall, UpdateStream};
+use crate::coordinator_api::{CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock};
 use crate::error::RpcError;
 use crate::grpc::calls::{Call, CatalogCall, CoordinatorCall, EncodedFragment, StreamCall, WorkerCall};
+use crate::grpc::connection::Connection;
 use crate::grpc::envelope::Envelope;
-use crate::grpc::{
-    CALL_PATH, CALLS_MAX, CONNECT_TIMEOUT, CONNECTION_WINDOW, KEPT_ERROR, MESSAGE_MAX, PING_INTERVAL, PING_TIMEOUT, STREAM_PATH,
-    STREAM_WINDOW, batches,
-};
+use crate::grpc::{CONNECT_TIMEOUT, Membership, batches};
+use crate::identity::CatalogPosition;
 use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
 use crate::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
-    LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, UndoRequest, Vote,
-    WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, StorageTask,
+    UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
-
-/// Connections to one node, made when they are first used and again whenever they broke.
-#[derive(Clone, Debug)]
-struct Connection {
-    peer: String,
-    address: String,
-    calls: Channel,
-    streams: Channel,
-}
-
-impl Connection {
-    fn new(peer: String, address: &str) -> Result<Self, RpcError> {
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .ok()
-            .filter(|e| e.uri().port().is_some() && e.uri().path() == "/")
-            .ok_or_else(|| RpcError::BadAddress {
-                peer: peer.clone(),
-                address: address.to_owned(),
-                cause: "not of the form host:port".to_owned(),
-            })?
-            .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
-            .buffer_size(CALLS_MAX as usize)
-            .http2_keep_alive_interval(PING_INTERVAL)
-            .keep_alive_timeout(PING_TIMEOUT)
-            .keep_alive_while_idle(true)
-            .initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(CONNECTION_WINDOW);
-        Ok(Self { peer, address: address.to_owned(), calls: endpoint.connect_lazy(), streams: endpoint.connect_lazy() })
-    }
-
-    fn grpc(channel: &Channel) -> Grpc<Channel> {
-        Grpc::new(channel.clone()).max_decoding_message_size(MESSAGE_MAX).max_encoding_message_size(MESSAGE_MAX)
-    }
-
-    /// Carries a call out, and again when it has not left this node: a channel keeps the error of an attempt to connect whose caller has gone
-    /// meanwhile, and gives it to the next one.
-    async fn connected<T, F: Future<Output = Answer<T>>>(attempt: impl Fn() -> F) -> Answer<T> {
-        let began = tokio::time::Instant::now();
-        match attempt().await {
-            Err(error) if error.retryable && began.elapsed() < KEPT_ERROR => attempt().await,
-            answer => answer,
-        }
-    }
-
-    async fn call<T: DeserializeOwned>(&self, call: &Call) -> Answer<T> {
-        let request = Envelope::value(call)?;
-        let answer = Self::connected(|| async {
-            let mut grpc = Self::grpc(&self.calls);
-            grpc.ready().await.map_err(|e| self.unreachable(&e))?;
-            let path = PathAndQuery::from_static(CALL_PATH);
-            let answer = Box::pin(grpc.unary(Request::new(request.clone()), path, ProstCodec::<Envelope, Envelope>::default())).await;
-            answer.map_err(|status| self.failed(&status))
-        });
-        answer.await?.into_inner().open_value()
-    }
-
-    async fn stream(&self, call: &StreamCall) -> Answer<Streaming<Envelope>> {
-        let request = Envelope::value(call)?;
-        let answer = Self::connected(|| async {
-            let mut grpc = Self::grpc(&self.streams);
-            grpc.ready().await.map_err(|e| self.unreachable(&e))?;
-            let path = PathAndQuery::from_static(STREAM_PATH);
-            let codec = ProstCodec::<Envelope, Envelope>::default();
-            let answer = Box::pin(grpc.server_streaming(Request::new(request.clone()), path, codec)).await;
-            answer.map_err(|status| self.failed(&status))
-        });
-        let mut envelopes = answer.await?.into_inner();
-        match envelopes.message().await.map_err(|status| self.failed(&status))? {
-            Some(first) => first.open()?,
-            None => return Err(RpcError::Decode("a stream without a beginning".to_owned()).into()),
-        };
-        Ok(envelopes)
-    }
-
-    fn unreachable(&self, error: &(dyn Error + 'static)) -> Report {
-        RpcError::NotConnected { peer: self.peer.clone(), cause: root_cause(error) }.into()
-    }
-
-    fn failed(&self, status: &Status) -> Report {
-        let (peer, cause) = (self.peer.clone(), status_cause(status));
-        match status.code() {
-            Code::OutOfRange | Code::ResourceExhausted => {
-                Report::new(common::sqlstate::SqlState::PROGRAM_LIMIT_EXCEEDED, format!("message between nodes is too large: {cause}"))
-            }
-            Code::Unavailable if causes(status).any(|e| e.is::<ConnectError>()) => RpcError::NotConnected { peer, cause }.into(),
-            _ => RpcError::ConnectionLost { peer, cause }.into(),
-        }
-    }
-}
-
-fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
-    std::iter::successors(Some(error), |e: &&'a (dyn Error + 'static)| (*e).source())
-}
-
-/// The last of the chain says what happened, without the operating system's number; what stands above it says `transport error`.
-fn root_cause(error: &(dyn Error + 'static)) -> String {
-    let text = causes(error).last().unwrap_or(error).to_string().to_lowercase();
-    text.split(" (os error").next().unwrap_or_default().to_owned()
-}
-
-fn status_cause(status: &Status) -> String {
-    match status.source() {
-        Some(source) => root_cause(source),
-        None => status.message().to_owned(),
-    }
-}
 
 /// A worker at the other end of a connection.
 #[derive(Clone, Debug)]
-pub struct WorkerClient(Connection);
+pub struct WorkerClient {
+    id: WorkerId,
+    connection: Connection,
+}
 
 impl WorkerClient {
     /// A client for the worker that listens at `address` (`host:port`). It connects when it is first called.
-    pub fn new(id: WorkerId, address: &str) -> Result<Self, RpcError> {
-        Connection::new(format!("worker {id}"), address).map(Self)
+    pub fn new(id: WorkerId, address: &str, membership: &Membership) -> Result<Self, RpcError> {
+        Ok(Self { id, connection: Connection::new(format!("worker {id}"), address, membership)? })
     }
 
     /// Where the worker listens.
     pub fn address(&self) -> &str {
-        &self.0.address
+        &self.connection.address
     }
 
     async fn call<T: DeserializeOwned>(&self, call: WorkerCall) -> Answer<T> {
-        self.0.call(&Call::Worker(call)).await
+        self.connection.call(&Call::Worker { to: self.id, call }).await
     }
 }
 
@@ -169,8 +59,8 @@ impl WorkerApi for WorkerClient {
     }
 
     async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream> {
-        let call = StreamCall::Fragment(EncodedFragment::new(request, &self.0.peer)?);
-        let connection = self.0.clone();
+        let call = StreamCall::Fragment { to: self.id, fragment: EncodedFragment::new(request, &self.connection.peer)? };
+        let connection = self.connection.clone();
         let envelopes = connection.stream(&call).await?;
         Ok(batches::decode(envelopes.map_err(move |status| connection.failed(&status))))
     }
@@ -262,23 +152,33 @@ impl WorkerApi for WorkerClient {
     async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>) -> Answer<Vec<PartitionSize>> {
         self.call(WorkerCall::Sizes(partitions)).await
     }
+
+    async fn maintain(&self, task: StorageTask) -> Answer<()> {
+        self.call(WorkerCall::Maintain(task)).await
+    }
 }
 
 /// The catalog at the other end of a connection. A watch that breaks ends with an error; whoever watches begins again.
 #[derive(Clone, Debug)]
-pub struct CatalogClient(Connection);
+pub struct CatalogClient {
+    connection: Connection,
+    /// The newest update that a watch has delivered. Every call names it, so that a catalog that has gone back in time serves none.
+    seen: Arc<Mutex<Option<CatalogPosition>>>,
+}
 
 impl CatalogClient {
     /// A client for the catalog that listens at `address` (`host:port`). It connects when it is first called.
-    pub fn new(address: &str) -> Result<Self, RpcError> {
-        let mut connection = Connection::new("the catalog".to_owned(), address)?;
+    /// A node that belongs to no cluster yet joins that of the first catalog that answers.
+    pub fn new(address: &str, membership: &Membership) -> Result<Self, RpcError> {
+        let mut connection = Connection::new("the catalog".to_owned(), address, membership)?;
         // Nothing else tells which one a node waits for.
         connection.peer = format!("the catalog at {address}");
-        Ok(Self(connection))
+        Ok(Self { connection, seen: Arc::default() })
     }
 
     async fn call<T: DeserializeOwned>(&self, call: CatalogCall) -> Answer<T> {
-        self.0.call(&Call::Catalog(call)).await
+        let seen = *self.seen.lock();
+        self.connection.call(&Call::Catalog { seen, call }).await
     }
 }
 
@@ -288,11 +188,12 @@ impl CatalogApi for CatalogClient {
         self.call(CatalogCall::Propose(base, changes)).await
     }
 
-    async fn watch(&self) -> Answer<StateStream> {
-        let connection = self.0.clone();
-        let envelopes = connection.stream(&StreamCall::Watch).await?;
-        let states = envelopes.map(move |item| item.map_err(|status| connection.failed(&status)).and_then(Envelope::open));
-        Ok(states.boxed())
+    async fn watch(&self) -> Answer<UpdateStream> {
+        let Self { connection, seen } = self.clone();
+        let call = StreamCall::Watch { seen: *seen.lock() };
+        let envelopes = connection.stream(&call).await?;
+        let updates = envelopes.map(move |item| item.map_err(|status| connection.failed(&status)).and_then(Envelope::open_value));
+        Ok(updates.inspect_ok(move |update: &CatalogUpdate| *seen.lock() = Some(update.position)).boxed())
     }
 
     async fn timestamps(&self, count: u32) -> Answer<Timestamp> {
@@ -303,16 +204,20 @@ impl CatalogApi for CatalogClient {
         self.call(CatalogCall::AllocateIds(count)).await
     }
 
+    async fn allocate_session_numbers(&self, count: u32) -> Answer<u64> {
+        self.call(CatalogCall::AllocateSessionNumbers(count)).await
+    }
+
     async fn sequence(&self, sequence: Oid, call: SequenceCall) -> Answer<SequenceAnswer> {
         self.call(CatalogCall::Sequence(sequence, call)).await
     }
 
-    async fn register(&self, request: RegisterRequest) -> Answer<WorkerId> {
+    async fn register(&self, request: RegisterRequest) -> Answer<Registration> {
         self.call(CatalogCall::Register(request)).await
     }
 
-    async fn heartbeat(&self, worker: WorkerId) -> Answer<()> {
-        self.call(CatalogCall::Heartbeat(worker)).await
+    async fn heartbeat(&self, heartbeat: Heartbeat) -> Answer<()> {
+        self.call(CatalogCall::Heartbeat(heartbeat)).await
     }
 
     async fn coordinator_alive(&self, name: String, address: String) -> Answer<()> {
@@ -334,8 +239,8 @@ pub struct CoordinatorClient(Connection);
 
 impl CoordinatorClient {
     /// A client for the coordinator that listens at `address` (`host:port`). It connects when it is first called.
-    pub fn new(name: &str, address: &str) -> Result<Self, RpcError> {
-        Connection::new(name.to_owned(), address).map(Self)
+    pub fn new(name: &str, address: &str, membership: &Membership) -> Result<Self, RpcError> {
+        Connection::new(name.to_owned(), address, membership).map(Self)
     }
 
     /// Its name in the catalog.
@@ -348,14 +253,17 @@ impl CoordinatorClient {
         &self.0.address
     }
 
-    /// Whether nobody listens there any more. For one that only stands still its machine goes on to take connections.
+    /// Whether nobody listens there any more, or a call has found another node. For one that only stands still its machine goes on to take connections.
     pub async fn is_gone(&self) -> bool {
+        if self.0.met_stranger() {
+            return true;
+        }
         let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(self.address())).await;
         matches!(connected, Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused)
     }
 
     async fn call<T: DeserializeOwned>(&self, call: CoordinatorCall) -> Answer<T> {
-        self.0.call(&Call::Coordinator(call)).await
+        self.0.call(&Call::Coordinator { to: self.0.peer.clone(), call }).await
     }
 }
 
@@ -375,6 +283,10 @@ impl CoordinatorApi for CoordinatorClient {
 
     async fn end_session(&self, pid: i32, end: SessionEnd) -> Answer<bool> {
         self.call(CoordinatorCall::EndSession(pid, end)).await
+    }
+
+    async fn advisory_locks(&self) -> Answer<Vec<SessionLock>> {
+        self.call(CoordinatorCall::AdvisoryLocks).await
     }
 
     async fn cancel(&self, pid: i32, secret: i32) -> Answer<()> {

@@ -1,4 +1,12 @@
 //! The one message of the wire: a serialised value, or the report of an error.
+//!
+//! | protobuf field | content |
+//! | --- | --- |
+//! | 1 | the body of protocol version 1; never set, so that a node of that version carries out nothing |
+//! | 2 | the error |
+//! | 3 | the body: MessagePack with named fields, or a part of an Arrow stream |
+//! | 4 | the protocol version; in requests, and in the first envelope of each answer |
+//! | 5 | the sender's cluster, 16 bytes, likewise; empty from a node that is about to join |
 
 use bytes::Bytes;
 use common::error::Report;
@@ -6,29 +14,50 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::error::RpcError;
-use crate::grpc::MESSAGE_MAX;
+use crate::grpc::{MESSAGE_MAX, PROTOCOL};
+use crate::identity::ClusterId;
 use crate::worker_api::Answer;
 
 /// What every protobuf message is.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Envelope {
     /// What was asked or answered; its form depends on the method.
-    #[prost(bytes = "bytes", tag = "1")]
+    #[prost(bytes = "bytes", tag = "3")]
     pub(crate) body: Bytes,
     /// A serialised [`Report`]; when it is not empty the body means nothing.
     #[prost(bytes = "bytes", tag = "2")]
     pub(crate) error: Bytes,
+    #[prost(uint32, tag = "4")]
+    protocol: u32,
+    #[prost(bytes = "bytes", tag = "5")]
+    cluster: Bytes,
 }
 
 impl Envelope {
     /// Bytes as they are.
     pub(crate) fn raw(body: Bytes) -> Self {
-        Self { body, error: Bytes::new() }
+        Self { body, ..Self::default() }
+    }
+
+    /// With the sender's protocol version and cluster.
+    pub(crate) fn signed(self, cluster: Option<ClusterId>) -> Self {
+        let cluster = cluster.map(|id| Bytes::copy_from_slice(&id.0.to_be_bytes())).unwrap_or_default();
+        Self { protocol: PROTOCOL, cluster, ..self }
+    }
+
+    /// The sender's protocol version.
+    pub(crate) fn protocol(&self) -> u32 {
+        self.protocol.max(1)
+    }
+
+    /// The sender's cluster.
+    pub(crate) fn cluster(&self) -> Option<ClusterId> {
+        self.cluster.as_ref().try_into().ok().map(|bytes| ClusterId(u128::from_be_bytes(bytes)))
     }
 
     /// A serialised value.
     pub(crate) fn value<T: Serialize>(value: &T) -> Answer<Self> {
-        let body = rmp_serde::to_vec(value).map_err(|e| RpcError::Encode(e.to_string()))?;
+        let body = rmp_serde::to_vec_named(value).map_err(|e| RpcError::Encode(e.to_string()))?;
         // The envelope itself takes a few bytes more.
         if body.len() > MESSAGE_MAX - 64 {
             return Err(RpcError::TooLarge { bytes: body.len(), max: MESSAGE_MAX }.into());
@@ -39,8 +68,8 @@ impl Envelope {
     /// An error.
     pub(crate) fn error(report: &Report) -> Self {
         // A report is a few strings: it always serialises. Were it otherwise, the client would see the plain text of it.
-        let error = rmp_serde::to_vec(report).unwrap_or_else(|_| report.message.clone().into_bytes());
-        Self { body: Bytes::new(), error: error.into() }
+        let error = rmp_serde::to_vec_named(report).unwrap_or_else(|_| report.message.clone().into_bytes());
+        Self { error: error.into(), ..Self::default() }
     }
 
     /// An answer, whichever it is.
@@ -48,12 +77,15 @@ impl Envelope {
         answer.and_then(|value| Self::value(&value)).unwrap_or_else(|report| Self::error(&report))
     }
 
+    /// The error, if it is one.
+    pub(crate) fn report(&self) -> Option<Report> {
+        let unreadable = |_| Report::internal(String::from_utf8_lossy(&self.error));
+        (!self.error.is_empty()).then(|| rmp_serde::from_slice(&self.error).unwrap_or_else(unreadable))
+    }
+
     /// The bytes, or the error that came instead.
     pub(crate) fn open(self) -> Answer<Bytes> {
-        if self.error.is_empty() {
-            return Ok(self.body);
-        }
-        Err(rmp_serde::from_slice(&self.error).unwrap_or_else(|_| Report::internal(String::from_utf8_lossy(&self.error))))
+        self.report().map_or(Ok(self.body), Err)
     }
 
     /// The value, or the error that came instead.

@@ -7,14 +7,15 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use common::error::Report;
+use common::ids::WorkerId;
 use futures::{Stream, StreamExt};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::server::{Grpc, NamedService, ServerStreamingService, UnaryService};
-use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
@@ -25,25 +26,27 @@ use crate::error::RpcError;
 use crate::grpc::calls::{Call, CatalogCall, CoordinatorCall, StreamCall, WorkerCall};
 use crate::grpc::envelope::Envelope;
 use crate::grpc::{
-    CALL_PATH, CALLS_MAX, CANCELLED_MAX, CONNECTION_WINDOW, MESSAGE_MAX, PING_INTERVAL, PING_TIMEOUT, SERVICE, STOP_CLOSE, STOP_GRACE,
-    STREAM_PATH, STREAM_WINDOW, batches,
+    CALL_PATH, CALLS_MAX, CANCELLED_MAX, CONNECTION_WINDOW, MESSAGE_MAX, Membership, PING_INTERVAL, PING_TIMEOUT, PROTOCOL, SERVICE,
+    STOP_CLOSE, STOP_GRACE, STREAM_PATH, STREAM_WINDOW, batches,
 };
+use crate::identity::CatalogPosition;
 use crate::worker_api::{Answer, WorkerApi};
 
-/// The parts of a node that others may call.
+/// The parts of a node that others may call, each with the id or name that calls must be addressed to.
 #[derive(Clone, Default)]
 pub struct Served {
-    pub worker: Option<Arc<dyn WorkerApi>>,
+    pub worker: Option<(WorkerId, Arc<dyn WorkerApi>)>,
     pub catalog: Option<Arc<dyn CatalogApi>>,
-    pub coordinator: Option<Arc<dyn CoordinatorApi>>,
+    pub coordinator: Option<(String, Arc<dyn CoordinatorApi>)>,
 }
 
 /// Serves calls of other nodes until `stop`; then no new ones are taken, watches end, and running calls have a short time to end.
 /// A call to a part that this node does not have is an error of class 08.
-pub async fn serve(listener: TcpListener, served: Served, stop: CancellationToken) -> Result<(), Report> {
+pub async fn serve(listener: TcpListener, served: Served, membership: Membership, stop: CancellationToken) -> Result<(), Report> {
     let closed = CancellationToken::new();
-    let node = NodeService(Arc::new(Node { served, stop: stop.clone(), closed: closed.clone() }));
-    let server = Server::builder()
+    let server = membership.server().map_err(|e| RpcError::Serve(e.to_string()))?;
+    let node = NodeService(Arc::new(Node { served, membership, stop: stop.clone(), closed: closed.clone() }));
+    let server = server
         .max_concurrent_streams(CALLS_MAX)
         .http2_max_pending_accept_reset_streams(Some(CANCELLED_MAX))
         .http2_keepalive_interval(Some(PING_INTERVAL))
@@ -68,6 +71,7 @@ pub async fn serve(listener: TcpListener, served: Served, stop: CancellationToke
 
 struct Node {
     served: Served,
+    membership: Membership,
     /// No new calls.
     stop: CancellationToken,
     /// No calls at all.
@@ -77,49 +81,73 @@ struct Node {
 type EnvelopeStream = Pin<Box<dyn Stream<Item = Result<Envelope, Status>> + Send>>;
 
 impl Node {
-    fn worker(&self) -> Answer<&Arc<dyn WorkerApi>> {
-        self.served.worker.as_ref().ok_or_else(|| RpcError::NotServed("worker").into())
+    /// The request, if it comes from a node of this version and cluster. One that has no cluster yet may call the catalog.
+    fn admit<T: DeserializeOwned>(&self, request: Envelope) -> Answer<T> {
+        if request.protocol() != PROTOCOL {
+            let message = format!("the called node speaks protocol version {PROTOCOL}, not version {}", request.protocol());
+            return Err(RpcError::Misaddressed(message).into());
+        }
+        let is_joining = request.cluster().is_none() && self.served.catalog.is_some();
+        if request.cluster() != self.membership.cluster() && !is_joining {
+            return Err(self.misaddressed("a node of the caller's cluster"));
+        }
+        request.open_value()
     }
 
-    fn catalog(&self) -> Answer<&Arc<dyn CatalogApi>> {
-        self.served.catalog.as_ref().ok_or_else(|| RpcError::NotServed("catalog").into())
+    fn misaddressed(&self, meant: impl std::fmt::Display) -> Report {
+        let Served { worker, catalog, coordinator } = &self.served;
+        let worker = worker.as_ref().map(|(id, _)| format!("worker {id}"));
+        let catalog = catalog.as_ref().map(|_| "the catalog".to_owned());
+        let roles: Vec<String> = worker.into_iter().chain(catalog).chain(coordinator.as_ref().map(|(name, _)| name.clone())).collect();
+        RpcError::Misaddressed(format!("is {}, not {meant}", roles.join(" and "))).into()
     }
 
-    fn coordinator(&self) -> Answer<&Arc<dyn CoordinatorApi>> {
-        self.served.coordinator.as_ref().ok_or_else(|| RpcError::NotServed("coordinator").into())
+    fn worker(&self, to: WorkerId) -> Answer<&dyn WorkerApi> {
+        let worker = self.served.worker.as_ref().filter(|(id, _)| *id == to);
+        worker.map(|(_, worker)| worker.as_ref()).ok_or_else(|| self.misaddressed(format_args!("worker {to}")))
+    }
+
+    fn catalog(&self, seen: Option<CatalogPosition>) -> Answer<&dyn CatalogApi> {
+        let catalog = self.served.catalog.as_deref().ok_or_else(|| self.misaddressed("the catalog"))?;
+        seen.map_or(Ok(()), |seen| catalog.verify_position(seen))?;
+        Ok(catalog)
+    }
+
+    fn coordinator(&self, to: &str) -> Answer<&dyn CoordinatorApi> {
+        let coordinator = self.served.coordinator.as_ref().filter(|(name, _)| name == to);
+        coordinator.map(|(_, coordinator)| coordinator.as_ref()).ok_or_else(|| self.misaddressed(to))
     }
 
     async fn call(&self, request: Envelope) -> Envelope {
         let carried_out = async {
-            match request.open_value()? {
-                Call::Worker(call) => Ok(call_worker(self.worker()?.as_ref(), call).await),
-                Call::Catalog(call) => Ok(call_catalog(self.catalog()?.as_ref(), call).await),
-                Call::Coordinator(call) => Ok(call_coordinator(self.coordinator()?.as_ref(), call).await),
+            match self.admit(request)? {
+                Call::Worker { to, call } => Ok(call_worker(self.worker(to)?, call).await),
+                Call::Catalog { seen, call } => Ok(call_catalog(self.catalog(seen)?, call).await),
+                Call::Coordinator { to, call } => Ok(call_coordinator(self.coordinator(&to)?, call).await),
             }
         };
         let answer = self.closed.run_until_cancelled(Box::pin(carried_out)).await;
-        answer.unwrap_or_else(|| Err(RpcError::Stopping.into())).unwrap_or_else(|report: Report| Envelope::error(&report))
+        let answer = answer.unwrap_or_else(|| Err(RpcError::Stopping.into())).unwrap_or_else(|report: Report| Envelope::error(&report));
+        answer.signed(self.membership.cluster())
     }
 
     async fn stream(&self, request: Envelope) -> EnvelopeStream {
         let opened = self.closed.run_until_cancelled(Box::pin(self.open_stream(request))).await;
         let stream = opened.unwrap_or_else(|| Err(RpcError::Stopping.into()));
-        stream.unwrap_or_else(|report| futures::stream::iter([Ok(Envelope::error(&report))]).boxed())
+        let stream = stream.unwrap_or_else(|report| futures::stream::iter([Ok(Envelope::error(&report))]).boxed());
+        let cluster = self.membership.cluster();
+        stream.enumerate().map(move |(index, item)| if index == 0 { item.map(|first| first.signed(cluster)) } else { item }).boxed()
     }
 
     async fn open_stream(&self, request: Envelope) -> Answer<EnvelopeStream> {
-        match request.open_value()? {
-            StreamCall::Fragment(fragment) => {
-                let batches = self.worker()?.fragment(fragment.into_request()).await?;
+        match self.admit(request)? {
+            StreamCall::Fragment { to, fragment } => {
+                let batches = self.worker(to)?.fragment(fragment.into_request()).await?;
                 Ok(until(batches::encode(batches), self.closed.clone()))
             }
-            StreamCall::Watch => {
-                let states = self.catalog()?.watch().await?;
-                let states = states.map(|state| match state {
-                    Ok(bytes) => Envelope::raw(bytes),
-                    Err(report) => Envelope::error(&report),
-                });
-                Ok(until(futures::stream::iter([Envelope::default()]).chain(states), self.stop.clone()))
+            StreamCall::Watch { seen } => {
+                let updates = self.catalog(seen)?.watch().await?.map(answered);
+                Ok(until(futures::stream::iter([Envelope::default()]).chain(updates), self.stop.clone()))
             }
         }
     }
@@ -162,6 +190,7 @@ async fn call_worker(worker: &dyn WorkerApi, call: WorkerCall) -> Envelope {
         WorkerCall::IndexLag => answered(worker.index_lag().await),
         WorkerCall::BuildIndex(version, index) => answered(worker.build_index(version, index).await),
         WorkerCall::Sizes(partitions) => answered(worker.sizes(partitions).await),
+        WorkerCall::Maintain(task) => answered(worker.maintain(task).await),
     }
 }
 
@@ -170,9 +199,10 @@ async fn call_catalog(catalog: &dyn CatalogApi, call: CatalogCall) -> Envelope {
         CatalogCall::Propose(base, changes) => answered(catalog.propose(base, changes).await),
         CatalogCall::Timestamps(count) => answered(catalog.timestamps(count).await),
         CatalogCall::AllocateIds(count) => answered(catalog.allocate_ids(count).await),
+        CatalogCall::AllocateSessionNumbers(count) => answered(catalog.allocate_session_numbers(count).await),
         CatalogCall::Sequence(sequence, call) => answered(catalog.sequence(sequence, call).await),
         CatalogCall::Register(request) => answered(catalog.register(request).await),
-        CatalogCall::Heartbeat(worker) => answered(catalog.heartbeat(worker).await),
+        CatalogCall::Heartbeat(heartbeat) => answered(catalog.heartbeat(heartbeat).await),
         CatalogCall::CoordinatorAlive(name, address) => answered(catalog.coordinator_alive(name, address).await),
         CatalogCall::VotesDecided(worker, up_to) => answered(catalog.votes_decided(worker, up_to).await),
         CatalogCall::OldestSnapshot(node, oldest) => answered(catalog.oldest_snapshot(node, oldest).await),
@@ -185,6 +215,7 @@ async fn call_coordinator(coordinator: &dyn CoordinatorApi, call: CoordinatorCal
         CoordinatorCall::SessionsAt(version) => answered(coordinator.sessions_at(version).await),
         CoordinatorCall::Notify(from, notified) => answered(coordinator.notify(from, notified).await),
         CoordinatorCall::EndSession(pid, end) => answered(coordinator.end_session(pid, end).await),
+        CoordinatorCall::AdvisoryLocks => answered(coordinator.advisory_locks().await),
         CoordinatorCall::Cancel(pid, secret) => answered(coordinator.cancel(pid, secret).await),
     }
 }

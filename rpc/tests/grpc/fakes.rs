@@ -15,18 +15,21 @@ use common::error::Report;
 use common::ids::{CatalogVersion, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
 use common::sqlstate::SqlState;
 use futures::{Stream, StreamExt, stream};
-use rpc::catalog_api::{CatalogApi, RegisterRequest, SequenceAnswer, SequenceCall, StateStream};
-use rpc::coordinator_api::{CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionState};
+use rpc::catalog_api::{CatalogApi, CatalogUpdate, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall, UpdateStream};
+use rpc::coordinator_api::{CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock, SessionState};
+use rpc::identity::{CatalogPosition, ClusterId, RunId};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockOwner, LockTarget, LockWait, LockWaiter, WaitTicket};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentPlan, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag,
     LockRequest, LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse,
-    UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    StorageTask, UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
 use tokio::sync::watch;
 
 /// [`WorkerApi::vote_of`] this transaction never answers.
 pub(crate) const WAITS_FOREVER: u64 = 999;
+pub(crate) const CLUSTER: ClusterId = ClusterId(u128::MAX - 1);
+const POSITION: CatalogPosition = CatalogPosition { run: RunId(1), version: CatalogVersion(8) };
 
 /// An error with everything in it.
 pub(crate) fn failure() -> Report {
@@ -276,6 +279,11 @@ impl WorkerApi for FakeWorker {
     async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>) -> Answer<Vec<PartitionSize>> {
         Ok(partitions.iter().map(|(r, p)| PartitionSize { rows: r.0.into(), bytes: p.0 }).collect())
     }
+
+    async fn maintain(&self, task: StorageTask) -> Answer<()> {
+        self.note(&task);
+        Ok(())
+    }
 }
 
 pub(crate) fn lock_waiter() -> LockWaiter {
@@ -313,15 +321,24 @@ impl CatalogApi for FakeCatalog {
         Ok(CatalogVersion(base.0 + 1))
     }
 
-    async fn watch(&self) -> Answer<StateStream> {
+    async fn watch(&self) -> Answer<UpdateStream> {
         let states = stream::unfold((self.states.subscribe(), true), |(mut states, first)| async move {
             if !first {
                 states.changed().await.ok()?;
             }
             let state = states.borrow_and_update().clone();
-            Some((Ok(state), (states, false)))
+            Some((Ok(CatalogUpdate { cluster: CLUSTER, position: POSITION, delta: state }), (states, false)))
         });
         Ok(states.boxed())
+    }
+
+    fn verify_position(&self, seen: CatalogPosition) -> Answer<()> {
+        self.note(format!("seen {}", seen.version));
+        Ok(())
+    }
+
+    async fn allocate_session_numbers(&self, count: u32) -> Answer<u64> {
+        Ok(30_000 + u64::from(count))
     }
 
     async fn timestamps(&self, count: u32) -> Answer<Timestamp> {
@@ -339,12 +356,12 @@ impl CatalogApi for FakeCatalog {
         Ok(SequenceAnswer { version: CatalogVersion(7), generation: 3, value: 10, is_called: true, count, increment: 2 })
     }
 
-    async fn register(&self, request: RegisterRequest) -> Answer<WorkerId> {
+    async fn register(&self, request: RegisterRequest) -> Answer<Registration> {
         self.note(format!("register {}", request.address));
-        Ok(WorkerId(4 + request.groups))
+        Ok(Registration { id: WorkerId(4 + request.groups), cluster: CLUSTER, run: RunId(2), position: POSITION })
     }
 
-    async fn heartbeat(&self, worker: WorkerId) -> Answer<()> {
+    async fn heartbeat(&self, Heartbeat { worker, .. }: Heartbeat) -> Answer<()> {
         if worker == WorkerId(9) {
             return Err(failure());
         }
@@ -386,6 +403,10 @@ impl CoordinatorApi for FakeCoordinator {
 
     async fn end_session(&self, pid: i32, end: SessionEnd) -> Answer<bool> {
         Ok(pid == 7 && end == SessionEnd::Connection)
+    }
+
+    async fn advisory_locks(&self) -> Answer<Vec<SessionLock>> {
+        Ok(vec![SessionLock { session: 7, key: AdvisoryKey::One(Oid(5), 1), mode: LockMode::Share }])
     }
 
     async fn cancel(&self, pid: i32, secret: i32) -> Answer<()> {

@@ -2,20 +2,24 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod fakes;
+mod strangers;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::ids::{CatalogVersion, Epoch, GroupId, Oid, OwnWrites, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{
+    CatalogVersion, Epoch, GroupId, LogPosition, Oid, OwnWrites, PartitionId, RelationId, Timestamp, TransactionId, WorkerId,
+};
 use common::sqlstate::SqlState;
 use fakes::{FakeCatalog, FakeCoordinator, FakeWorker, batch, failure, lock_waiter};
 use futures::StreamExt;
-use rpc::catalog_api::{CatalogApi, RegisterRequest, SequenceCall};
+use rpc::catalog_api::{CatalogApi, Heartbeat, RegisterRequest, SequenceCall};
 use rpc::coordinator_api::{CoordinatorApi, SessionEnd};
 use rpc::directory::{DynamicDirectory, WorkerDirectory};
-use rpc::grpc::{CatalogClient, CoordinatorClient, Served, WorkerClient, serve};
+use rpc::grpc::{CatalogClient, CoordinatorClient, Membership, Served, WorkerClient, serve};
+use rpc::identity::{NodeId, RunId};
 use rpc::locks::{AdvisoryKey, EndOfWait};
 use rpc::worker_api::{
     CommitRequest, CommitResponse, FoundRow, FragmentPlan, FragmentRequest, GetRequest, IndexFeedChange, IndexFeedRequest, LockMode,
@@ -29,6 +33,12 @@ use tokio_util::sync::CancellationToken;
 
 const SOON: Duration = Duration::from_secs(5);
 
+fn member() -> Membership {
+    let membership = Membership::default();
+    membership.join(fakes::CLUSTER);
+    membership
+}
+
 struct Node {
     address: String,
     stop: CancellationToken,
@@ -37,20 +47,29 @@ struct Node {
 
 impl Node {
     async fn start(worker: Option<Arc<FakeWorker>>, catalog: Option<Arc<FakeCatalog>>) -> Self {
+        Self::start_as(WorkerId(3), member(), worker, catalog).await
+    }
+
+    async fn start_as(id: WorkerId, membership: Membership, worker: Option<Arc<FakeWorker>>, catalog: Option<Arc<FakeCatalog>>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let stop = CancellationToken::new();
-        let worker = worker.map(|w| w as Arc<dyn WorkerApi>);
+        let worker = worker.map(|w| (id, w as Arc<dyn WorkerApi>));
         let catalog = catalog.map(|c| c as Arc<dyn CatalogApi>);
         let served = common::tasks::spawn(
             "node",
-            serve(listener, Served { worker, catalog, coordinator: Some(Arc::new(FakeCoordinator)) }, stop.clone()),
+            serve(
+                listener,
+                Served { worker, catalog, coordinator: Some(("a coordinator".to_owned(), Arc::new(FakeCoordinator))) },
+                membership,
+                stop.clone(),
+            ),
         );
         Self { address, stop, served }
     }
 
     fn worker(&self) -> WorkerClient {
-        WorkerClient::new(WorkerId(3), &self.address).unwrap()
+        WorkerClient::new(WorkerId(3), &self.address, &member()).unwrap()
     }
 
     async fn stop(self) {
@@ -229,7 +248,7 @@ async fn writes_cross_the_network() {
     let change = IndexFeedChange { partition: PARTITION, at: Timestamp(6), key: Bytes::from_static(b"k"), value: None };
     let source = (WorkerId(1), GroupId(2));
     let (after, up_to) = (Timestamp(5), Timestamp(6));
-    let feed = IndexFeedRequest { catalog_version, index: Oid(20000), source, after, up_to, changes: vec![change] };
+    let feed = IndexFeedRequest { catalog_version, index: Oid(20000), source, after, up_to, changes: vec![change], ends_rebuild: true };
     assert_eq!(client.index_feed(feed.clone()).await.unwrap(), Timestamp(6));
     worker.assert_last(&feed);
 
@@ -242,24 +261,36 @@ async fn writes_cross_the_network() {
 async fn the_catalog_answers_over_the_network() {
     let catalog = Arc::new(FakeCatalog::default());
     let node = Node::start(None, Some(Arc::clone(&catalog))).await;
-    let client = CatalogClient::new(&node.address).unwrap();
+    let client = CatalogClient::new(&node.address, &Membership::default()).unwrap();
     assert_eq!(client.propose(CatalogVersion(4), Bytes::from_static(b"changes")).await.unwrap(), CatalogVersion(5));
     assert_eq!(client.timestamps(10).await.unwrap(), Timestamp(1010));
     assert_eq!(client.allocate_ids(3).await.unwrap(), 20_003);
     let run = client.sequence(Oid(8), SequenceCall::Take(5)).await.unwrap();
     assert_eq!((run.value, run.count, run.increment), (10, 5, 2));
-    let request = RegisterRequest { id: None, address: "there:1".to_owned(), groups: 2, last_timestamp: Timestamp(40) };
-    assert_eq!(client.register(request).await.unwrap(), WorkerId(6));
-    client.heartbeat(WorkerId(6)).await.unwrap();
+    let request = RegisterRequest {
+        id: None,
+        node: NodeId(1),
+        cluster: None,
+        seen: None,
+        log_end: LogPosition(0),
+        address: "there:1".to_owned(),
+        groups: 2,
+        last_timestamp: Timestamp(40),
+    };
+    assert_eq!(client.register(request).await.unwrap().id, WorkerId(6));
+    let beat = |id| Heartbeat { worker: WorkerId(id), run: RunId(2), log_end: LogPosition(5) };
+    client.heartbeat(beat(6)).await.unwrap();
     assert_eq!(client.oldest_snapshot("me".to_owned(), Timestamp(50)).await.unwrap(), Timestamp(49));
     let expected = ["propose 4 changes", "timestamps 10", "ids 3", "register there:1", "heartbeat 6", "oldest me 50"];
     assert_eq!(*catalog.seen.lock().unwrap(), expected);
-    assert_eq!(client.heartbeat(WorkerId(9)).await.unwrap_err(), failure());
+    assert_eq!(client.heartbeat(beat(9)).await.unwrap_err(), failure());
 
     let mut states = client.watch().await.unwrap();
-    assert_eq!(states.next().await.unwrap().unwrap(), Bytes::from_static(b"first"));
+    assert_eq!(states.next().await.unwrap().unwrap().delta, Bytes::from_static(b"first"));
     catalog.states.send(Bytes::from_static(b"second")).unwrap();
-    assert_eq!(states.next().await.unwrap().unwrap(), Bytes::from_static(b"second"));
+    assert_eq!(states.next().await.unwrap().unwrap().delta, Bytes::from_static(b"second"));
+    assert_eq!(client.allocate_session_numbers(2).await.unwrap(), 30_002);
+    assert_eq!(catalog.seen.lock().unwrap().last().unwrap(), "seen 8", "calls name the state that the watch has delivered");
     // A watch would never end by itself: it is told that the node stops.
     node.stop().await;
     let end = timeout(SOON, states.next()).await.unwrap().unwrap().unwrap_err();
@@ -277,9 +308,10 @@ async fn errors_survive_whole() {
     assert_eq!(batches.next().await.unwrap().unwrap_err(), failure());
     assert!(batches.next().await.is_none());
     // A node that has no such part says so.
-    let catalog = CatalogClient::new(&node.address).unwrap();
+    let catalog = CatalogClient::new(&node.address, &member()).unwrap();
     let error = catalog.timestamps(1).await.unwrap_err();
-    assert_eq!((error.sqlstate, error.message.as_str()), (SqlState::CONNECTION_FAILURE, "this node is no catalog"));
+    assert_eq!(error.sqlstate, rpc::error::REFUSED);
+    assert!(error.message.ends_with("is worker 3 and a coordinator, not the catalog"), "{error}");
     node.stop().await;
 }
 
@@ -374,7 +406,10 @@ async fn a_dead_server_is_an_error_of_class_08() {
     let listener = TcpListener::bind(&address).await.unwrap();
     let stop = CancellationToken::new();
     let again: Arc<dyn WorkerApi> = Arc::new(FakeWorker::default());
-    let served = common::tasks::spawn("node", serve(listener, Served { worker: Some(again), ..Served::default() }, stop.clone()));
+    let served = common::tasks::spawn(
+        "node",
+        serve(listener, Served { worker: Some((WorkerId(3), again)), ..Served::default() }, member(), stop.clone()),
+    );
     client.vote_of(TransactionId(1)).await.unwrap();
     stop.cancel();
     served.await.unwrap().unwrap();
@@ -384,7 +419,7 @@ async fn a_dead_server_is_an_error_of_class_08() {
 async fn a_broken_connection_may_have_carried_the_call_out() {
     // A server that takes connections and closes them after a while.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let client = WorkerClient::new(WorkerId(3), &listener.local_addr().unwrap().to_string()).unwrap();
+    let client = WorkerClient::new(WorkerId(3), &listener.local_addr().unwrap().to_string(), &member()).unwrap();
     let server = common::tasks::spawn("broken", async move {
         let (socket, _) = listener.accept().await.unwrap();
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -399,8 +434,9 @@ async fn a_broken_connection_may_have_carried_the_call_out() {
 
 #[tokio::test]
 async fn the_directory_follows_the_catalog() {
-    let (first, second) = (Node::start(Some(Arc::default()), None).await, Node::start(Some(Arc::default()), None).await);
-    let directory = DynamicDirectory::new();
+    let start = || Node::start_as(WorkerId(2), member(), Some(Arc::default()), None);
+    let (first, second) = (start().await, start().await);
+    let directory = DynamicDirectory::new(member());
     let unknown = directory.worker(WorkerId(3)).err().unwrap();
     assert_eq!((unknown.sqlstate, unknown.message.as_str()), (SqlState::CONNECTION_FAILURE, "worker 3 is not known"));
 
@@ -429,12 +465,13 @@ async fn the_directory_follows_the_catalog() {
 #[tokio::test]
 async fn coordinators_tell_of_their_sessions_and_end_them() {
     let node = Node::start(None, None).await;
-    let client = CoordinatorClient::new("a coordinator", &node.address).unwrap();
+    let client = CoordinatorClient::new("a coordinator", &node.address, &member()).unwrap();
     assert_eq!(client.sessions().await.unwrap(), [fakes::session()]);
     assert_eq!(client.sessions_at(CatalogVersion(5)).await.unwrap(), [fakes::session()]);
     client.notify("me".to_owned(), vec![fakes::one_message()]).await.unwrap();
     assert!(client.end_session(7, SessionEnd::Connection).await.unwrap());
     assert!(!client.end_session(7, SessionEnd::Statement).await.unwrap());
+    assert_eq!(client.advisory_locks().await.unwrap()[0].key, AdvisoryKey::One(Oid(5), 1));
     client.cancel(7, 8).await.unwrap();
     assert_eq!(client.cancel(7, 9).await.unwrap_err(), failure());
     node.stop().await;
