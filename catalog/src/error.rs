@@ -1,8 +1,14 @@
 //! What a catalog refuses.
 
+use std::io;
+
 use common::error::{Report, SqlError};
-use common::ids::{CatalogVersion, Oid, WorkerId};
+use common::ids::{CatalogVersion, LogPosition, Oid, WorkerId};
 use common::sqlstate::SqlState;
+use rpc::identity::{ClusterId, NodeId};
+
+/// The code of a [`Mismatch`].
+pub const MISMATCH: SqlState = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
 
 /// Why the catalog did not do it.
 #[derive(Debug, thiserror::Error)]
@@ -22,16 +28,25 @@ pub enum CatalogError {
     /// The proposer had seen an older schema: it must look again.
     #[error("the catalog changed while the statement ran")]
     Stale { proposed_on: CatalogVersion, current: CatalogVersion },
-    #[error("worker {0} is not known to this catalog")]
-    UnknownWorker(WorkerId),
     #[error("there is no worker to hold the partitions")]
     NoWorkers,
     #[error("the catalog did not reach version {0} in time")]
     TooSlow(CatalogVersion),
     #[error("catalog message cannot be read: {0}")]
     Malformed(#[from] rmp_serde::decode::Error),
-    #[error("could not use the catalog's data in \"{path}\": {message}")]
+    #[error("catalog entry \"{path}\" cannot be read: {message}")]
     Storage { path: String, message: String },
+    #[error("could not use \"{path}\": {source}")]
+    Io { path: String, source: io::Error },
+    /// The change is undone, but a crash before that is durable brings it back.
+    #[error("could not sync \"{path}\": {source}")]
+    Uncertain { path: String, source: io::Error },
+    #[error("catalog file \"{path}\" is damaged or outdated: {what}")]
+    Damaged { path: String, what: String },
+    #[error("catalog file \"{path}\" has format {found}; this version reads formats up to {expected}")]
+    Format { path: String, found: u64, expected: u64 },
+    #[error(transparent)]
+    Mismatch(#[from] Mismatch),
     /// The catalog took the transaction's coordinator for dead.
     #[error("could not serialize access due to concurrent schema change")]
     Discarded,
@@ -39,6 +54,28 @@ pub enum CatalogError {
     OutOfIds,
     #[error("composite type {0} cannot be made a member of itself")]
     MemberOfItself(String),
+}
+
+/// Why a node and the catalog do not fit together. The node must stop.
+#[derive(Debug, thiserror::Error)]
+pub enum Mismatch {
+    #[error("this data directory belongs to cluster {found}, but the catalog to cluster {known}")]
+    Cluster { found: ClusterId, known: ClusterId },
+    #[error("this data directory is that of worker {0}, which the catalog does not know: they belong to different clusters")]
+    UnknownWorker(WorkerId),
+    #[error("this data directory claims to be worker {worker}, but is node {found}; the catalog knows worker {worker} as node {known}")]
+    OtherDirectory { worker: WorkerId, found: NodeId, known: NodeId },
+    #[error("this data directory is an old copy of worker {worker}: its log ends at {found}, but the worker had reached {known}")]
+    OldDirectory { worker: WorkerId, found: LogPosition, known: LogPosition },
+    #[error(
+        "this data directory is new, but {address} is the address of worker {worker}, which holds partitions: \
+         start that worker with its own directory, or drop its tables, or give this one another address"
+    )]
+    EmptyDirectory { worker: WorkerId, address: String },
+    #[error("another process has registered as worker {0}, with a copy of this data directory")]
+    Superseded(WorkerId),
+    #[error("the catalog's directory is an old copy: this node has seen version {seen}, which is not in its history")]
+    OldCatalog { seen: CatalogVersion },
 }
 
 impl SqlError for CatalogError {
@@ -51,10 +88,16 @@ impl SqlError for CatalogError {
             Self::MissingObject(_) => SqlState::UNDEFINED_OBJECT,
             Self::SchemaNotEmpty(_) => SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
             Self::Stale { .. } | Self::Discarded => SqlState::SERIALIZATION_FAILURE,
-            Self::UnknownWorker(_) | Self::NoWorkers => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            Self::NoWorkers => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             Self::TooSlow(_) => SqlState::CONNECTION_FAILURE,
             Self::Malformed(_) => SqlState::INTERNAL_ERROR,
-            Self::Storage { .. } => SqlState::IO_ERROR,
+            Self::Io { source, .. } if matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
+                SqlState::DISK_FULL
+            }
+            Self::Io { .. } => SqlState::IO_ERROR,
+            Self::Uncertain { .. } => SqlState::STATEMENT_COMPLETION_UNKNOWN,
+            Self::Storage { .. } | Self::Damaged { .. } => SqlState::DATA_CORRUPTED,
+            Self::Format { .. } | Self::Mismatch(_) => MISMATCH,
             Self::MemberOfItself(_) => SqlState::INVALID_TABLE_DEFINITION,
             Self::OutOfIds => SqlState::PROGRAM_LIMIT_EXCEEDED,
         }

@@ -1,7 +1,7 @@
 //! The timestamp oracle: increasing 64-bit timestamps, physical time in the upper bits and a counter in the lower ones.
 //!
 //! Its high-water mark is durable before any timestamp below it is used; after a restart it begins at the mark. Workers tell the highest
-//! timestamp in their logs when they register, so that a catalog that lost its disk cannot go back either.
+//! timestamp in their logs when they register, and the oracle goes on above it.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use common::ids::Timestamp;
 use parking_lot::Mutex;
 
 use crate::error::CatalogError;
-use crate::store::Store;
+use crate::store::{Counter, Store};
 
 /// The counter's bits: a thousand timestamps in a microsecond before the oracle runs ahead of the clock.
 const COUNTER_BITS: u32 = 10;
@@ -34,9 +34,9 @@ struct OracleState {
 
 impl Oracle {
     /// An oracle that begins above everything that was ever given out.
-    pub fn open(store: Arc<Store>, clock: Arc<dyn Clock>) -> Result<Self, CatalogError> {
-        let mark = store.oracle_mark()?;
-        Ok(Self { store, clock, state: Mutex::new(OracleState { last: mark, mark }) })
+    pub fn open(store: Arc<Store>, clock: Arc<dyn Clock>) -> Self {
+        let mark = store.mark(Counter::Oracle);
+        Self { store, clock, state: Mutex::new(OracleState { last: mark, mark }) }
     }
 
     /// The first of `count` consecutive timestamps, above all that were given before.
@@ -47,11 +47,18 @@ impl Oracle {
         let last = first + u64::from(count.max(1)) - 1;
         if last >= state.mark {
             let mark = last + WINDOW;
-            self.store.set_oracle_mark(mark)?;
+            self.store.set_mark(Counter::Oracle, mark)?;
             state.mark = mark;
         }
         state.last = last;
         Ok(Timestamp(first))
+    }
+
+    /// Lowers the mark to what was given out, so that the next run does not begin ahead of the clock.
+    pub fn return_window(&self) -> Result<(), CatalogError> {
+        let mut state = self.state.lock();
+        state.mark = state.mark.min(state.last + 1);
+        self.store.set_mark(Counter::Oracle, state.mark)
     }
 
     /// Makes all later timestamps greater than `seen`.

@@ -1,6 +1,10 @@
 //! What a catalog node does.
 //!
 //! Proposals go one after another: apply, make durable, publish. Everything else reads the published state.
+//! [`workers`] has the workers' registration, [`horizon`] the oldest snapshot.
+
+mod horizon;
+mod workers;
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
@@ -12,37 +16,59 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use common::clock::Clock;
 use common::error::Report;
-use common::ids::{CatalogVersion, FIRST_USER_OID, Oid, Timestamp, WorkerId};
+use common::ids::{CatalogVersion, Oid, Timestamp, WorkerId};
 use futures::StreamExt;
 use parking_lot::Mutex;
-use rpc::catalog_api::{CatalogApi, RegisterRequest, SequenceAnswer, SequenceCall, StateStream};
+use rpc::catalog_api::{CatalogApi, CatalogUpdate, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall, UpdateStream};
+use rpc::identity::{CatalogPosition, ClusterId, RunId};
 use rpc::worker_api::Answer;
 use tokio::sync::watch;
 use tokio_stream::wrappers::WatchStream;
 
+use self::horizon::{Horizon, SNAPSHOT_SILENCE};
+pub use self::workers::holds_partitions;
+use self::workers::{Nodes, WORKER_SILENCE};
 use crate::changes::{self, Change};
-use crate::error::CatalogError;
-use crate::objects::{Coordinator, Sequence, SequencePosition, Worker, WorkerState};
+use crate::error::{CatalogError, Mismatch};
+use crate::objects::{Coordinator, Sequence, SequencePosition};
 use crate::oracle::Oracle;
 use crate::sequences::{self, Stand};
 use crate::state::CatalogState;
-use crate::store::Store;
+use crate::store::{Counter, Store, Stored};
 
-/// A worker that is not heard of for this long is marked down.
-const WORKER_SILENCE: Duration = Duration::from_secs(6);
 /// A coordinator that is not heard of for this long is forgotten.
 const COORDINATOR_SILENCE: Duration = Duration::from_secs(10);
-/// Ids are made durable in runs of this many.
+/// Ids and session numbers are made durable in runs of this many.
 const IDS_RUN: u64 = 1_000;
-/// A node whose oldest snapshot is not renewed for this long reads nothing any more.
-const SNAPSHOT_SILENCE: Duration = Duration::from_secs(60);
-/// Even without any reader, versions are kept for this long.
-const VERSIONS_KEPT_MICROS: i64 = 10_000_000;
 
+/// Hands out numbers, none of them twice.
 #[derive(Debug)]
-struct Ids {
+struct Numbers {
+    counter: Counter,
     next: u64,
     mark: u64,
+}
+
+impl Numbers {
+    fn new(store: &Store, counter: Counter) -> Mutex<Self> {
+        let mark = store.mark(counter);
+        Mutex::new(Self { counter, next: mark, mark })
+    }
+
+    /// The first of `count`, none of which is above `max`.
+    fn take(&mut self, store: &Store, count: u32, max: u64) -> Result<u64, CatalogError> {
+        let first = self.next;
+        let next = first + u64::from(count);
+        if next > max {
+            return Err(CatalogError::OutOfIds);
+        }
+        if next > self.mark {
+            store.set_mark(self.counter, next + IDS_RUN)?;
+            self.mark = next + IDS_RUN;
+        }
+        self.next = next;
+        Ok(first)
+    }
 }
 
 /// The catalog node.
@@ -52,17 +78,22 @@ pub struct CatalogService {
     oracle: Oracle,
     clock: Arc<dyn Clock>,
     state: ArcSwap<CatalogState>,
-    published: watch::Sender<Bytes>,
+    published: watch::Sender<Arc<CatalogState>>,
+    /// The last version of each earlier run.
+    runs: HashMap<RunId, CatalogVersion>,
     proposals: Mutex<()>,
-    ids: Mutex<Ids>,
-    /// Where the sequences stand that were asked since the start.
+    ids: Mutex<Numbers>,
+    session_numbers: Mutex<Numbers>,
+    /// Locked before `proposals`.
+    nodes: Mutex<Nodes>,
+    /// Where the sequences stand that were ever asked.
     stands: Mutex<HashMap<Oid, Stand>>,
     heard: Mutex<HashMap<WorkerId, Duration>>,
     /// When coordinators were heard of, and when this node looked last for silent ones.
     heard_coordinators: Mutex<(HashMap<String, Duration>, Duration)>,
     /// Up to where the votes of each worker have their decisions.
     decided: Mutex<HashMap<WorkerId, Timestamp>>,
-    snapshots: Mutex<HashMap<String, (Timestamp, Duration)>>,
+    horizon: Mutex<Horizon>,
     /// When each coordinator was heard of.
     coordinators: Mutex<HashMap<String, Duration>>,
 }
@@ -70,31 +101,49 @@ pub struct CatalogService {
 impl CatalogService {
     /// Opens or makes the catalog in a directory.
     pub fn open(directory: &Path, clock: Arc<dyn Clock>) -> Result<Arc<Self>, Report> {
-        Self::over(Store::open(directory)?, clock)
+        Ok(Self::over(Store::open(directory)?, clock))
     }
 
     /// A catalog over any storage.
-    pub fn over(store: Store, clock: Arc<dyn Clock>) -> Result<Arc<Self>, Report> {
-        let store = Arc::new(store);
-        let state = store.load()?;
-        let oracle = Oracle::open(Arc::clone(&store), Arc::clone(&clock))?;
-        let next = store.ids_mark()?.unwrap_or(u64::from(FIRST_USER_OID.0));
-        let (published, _) = watch::channel(state.serialize());
-        Ok(Arc::new(Self {
-            store,
-            oracle,
-            clock,
-            state: ArcSwap::from_pointee(state),
-            published,
+    pub fn over((store, Stored { state, stands, nodes, runs }): (Store, Stored), clock: Arc<dyn Clock>) -> Arc<Self> {
+        let (store, state) = (Arc::new(store), Arc::new(state));
+        Arc::new(Self {
+            oracle: Oracle::open(Arc::clone(&store), Arc::clone(&clock)),
+            horizon: Mutex::new(Horizon::new(clock.monotonic(), state.coordinators().map(|known| known.name.clone()))),
+            published: watch::Sender::new(Arc::clone(&state)),
+            state: ArcSwap::new(state),
+            runs,
             proposals: Mutex::default(),
-            ids: Mutex::new(Ids { next, mark: next }),
-            stands: Mutex::default(),
+            ids: Numbers::new(&store, Counter::Ids),
+            session_numbers: Numbers::new(&store, Counter::Sessions),
+            nodes: Mutex::new(Nodes::new(nodes)),
+            stands: Mutex::new(stands),
             heard: Mutex::default(),
             heard_coordinators: Mutex::default(),
             decided: Mutex::default(),
-            snapshots: Mutex::default(),
             coordinators: Mutex::default(),
-        }))
+            store,
+            clock,
+        })
+    }
+
+    /// The cluster whose catalog this is.
+    pub fn cluster(&self) -> ClusterId {
+        self.store.cluster()
+    }
+
+    pub(crate) fn run(&self) -> RunId {
+        self.store.run()
+    }
+
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<CatalogState>> {
+        self.published.subscribe()
+    }
+
+    /// Refuses a position that is not in this catalog's history.
+    fn require_position(&self, seen: CatalogPosition) -> Result<(), CatalogError> {
+        let is_known = seen.run == self.run() || self.runs.get(&seen.run).is_some_and(|last| seen.version <= *last);
+        if is_known { Ok(()) } else { Err(Mismatch::OldCatalog { seen: seen.version }.into()) }
     }
 
     /// The newest state.
@@ -102,9 +151,11 @@ impl CatalogService {
         self.state.load_full()
     }
 
-    /// Nothing needs to be written at the end: every change is durable already.
+    /// Stores what is only written from time to time; every change is durable already.
     pub fn shut_down(&self) {
-        tracing::debug!("catalog stopped");
+        if let Err(error) = self.save_nodes().and_then(|()| self.store.repair()).and_then(|()| self.oracle.return_window()) {
+            tracing::warn!(%error, "the catalog was not closed cleanly");
+        }
     }
 
     /// Makes the changes that `work_out` finds for the newest state; none leave it as it is. One caller at a time, so that what was worked
@@ -116,39 +167,12 @@ impl CatalogService {
         if changes.is_empty() {
             return Ok(current.version());
         }
-        let next = current.apply(&changes, self.oracle.take(1)?)?;
+        let next = Arc::new(current.apply(&changes, self.oracle.take(1)?)?);
         self.store.save(&current, &next)?;
         let version = next.version();
-        self.published.send_replace(next.serialize());
-        self.state.store(Arc::new(next));
+        self.state.store(Arc::clone(&next));
+        self.published.send_replace(next);
         Ok(version)
-    }
-
-    fn take_ids(&self, count: u32) -> Result<u64, CatalogError> {
-        let mut ids = self.ids.lock();
-        let first = ids.next;
-        let next = first + u64::from(count);
-        if next > u64::from(u32::MAX) {
-            return Err(CatalogError::OutOfIds);
-        }
-        if next > ids.mark {
-            let mark = next + IDS_RUN;
-            self.store.set_ids_mark(mark)?;
-            ids.mark = mark;
-        }
-        ids.next = next;
-        Ok(first)
-    }
-
-    /// The stand of a sequence, in memory from now on.
-    fn stand(&self, stands: &mut HashMap<Oid, Stand>, sequence: &Sequence) -> Result<Stand, CatalogError> {
-        let stand = match stands.get(&sequence.oid) {
-            Some(stand) => *stand,
-            None => self.store.stand(sequence.oid)?.unwrap_or_else(|| Stand::first(sequence)),
-        };
-        let stand = stand.brought_up_to(sequence);
-        stands.insert(sequence.oid, stand);
-        Ok(stand)
     }
 
     fn sequence_call(&self, oid: Oid, call: &SequenceCall) -> Result<SequenceAnswer, Report> {
@@ -165,7 +189,7 @@ impl CatalogService {
         let mut stands = self.stands.lock();
         let state = self.state();
         let sequence = state.sequence(oid).ok_or_else(|| sequences::missing(oid))?;
-        let stand = self.stand(&mut stands, &sequence)?;
+        let stand = stands.get(&oid).copied().unwrap_or_else(|| Stand::first(&sequence)).brought_up_to(&sequence);
         let SequencePosition { last, is_called } = stand.position;
         let answer = SequenceAnswer {
             version: state.version(),
@@ -193,58 +217,6 @@ impl CatalogService {
                 Ok(SequenceAnswer { value: *back, ..answer })
             }
         }
-    }
-
-    fn register_worker(&self, request: RegisterRequest) -> Result<WorkerId, CatalogError> {
-        self.oracle.advance_beyond(request.last_timestamp);
-        let mut registered = WorkerId(0);
-        self.change(|state| {
-            let id = match request.id {
-                Some(id) if state.worker(id).is_none() => return Err(CatalogError::UnknownWorker(id)),
-                Some(id) => id,
-                None => WorkerId(state.workers().map(|w| w.id.0).max().unwrap_or(0) + 1),
-            };
-            registered = id;
-            self.heard.lock().insert(id, self.clock.monotonic());
-            let worker = Worker { id, address: request.address, state: WorkerState::Up, groups: request.groups };
-            let is_known = state.worker(id).is_some_and(|known| **known == worker);
-            Ok(if is_known { Vec::new() } else { vec![Change::PutWorker(worker)] })
-        })?;
-        Ok(registered)
-    }
-
-    fn heard_of(&self, id: WorkerId) -> Result<(), CatalogError> {
-        self.heard.lock().insert(id, self.clock.monotonic());
-        self.mark_silent_workers()?;
-        let is_up = |state: &CatalogState| state.worker(id).map(|w| w.state == WorkerState::Up).ok_or(CatalogError::UnknownWorker(id));
-        if is_up(&self.state.load())? {
-            return Ok(());
-        }
-        self.change(|state| {
-            let worker = state.worker(id).ok_or(CatalogError::UnknownWorker(id))?;
-            Ok(vec![Change::PutWorker(Worker { state: WorkerState::Up, ..Worker::clone(worker) })])
-        })?;
-        Ok(())
-    }
-
-    /// Marks workers down that were not heard of lately. Runs with every heartbeat and every watch; [`Self::watch_workers`] runs it by time.
-    pub fn mark_silent_workers(&self) -> Result<(), CatalogError> {
-        if self.silent_workers(&self.state.load()).is_empty() {
-            return Ok(());
-        }
-        self.change(|state| Ok(self.silent_workers(state)))?;
-        Ok(())
-    }
-
-    fn silent_workers(&self, state: &CatalogState) -> Vec<Change> {
-        let now = self.clock.monotonic();
-        let mut heard = self.heard.lock();
-        let mut is_silent = |w: &Worker| {
-            let last = *heard.entry(w.id).or_insert(now);
-            w.state == WorkerState::Up && now.saturating_sub(last) > WORKER_SILENCE
-        };
-        let silent = state.workers().filter(|w| is_silent(w));
-        silent.map(|w| Change::PutWorker(Worker { state: WorkerState::Down, ..Worker::clone(w) })).collect()
     }
 
     fn heard_of_coordinator(&self, name: String, address: String) -> Result<(), CatalogError> {
@@ -292,6 +264,9 @@ impl CatalogService {
             if let Err(error) = self.mark_silent_workers() {
                 tracing::warn!(%error, "could not mark silent workers");
             }
+            if let Err(error) = self.store.repair().and_then(|()| self.save_nodes()) {
+                tracing::warn!(%error, "could not write to the catalog's disk");
+            }
             if let Err(error) = self.forget_silent_coordinators() {
                 tracing::warn!(%error, "could not forget silent coordinators");
             }
@@ -318,12 +293,10 @@ impl CatalogService {
 
     fn note_snapshot(&self, node: String, oldest: Timestamp) -> Timestamp {
         let now = self.clock.monotonic();
-        let mut snapshots = self.snapshots.lock();
         self.coordinators.lock().insert(node.clone(), now);
-        snapshots.insert(node, (oldest, now));
-        snapshots.retain(|_, (_, at)| now.saturating_sub(*at) < SNAPSHOT_SILENCE);
-        let kept = crate::oracle::at_micros(self.clock.unix_micros() - VERSIONS_KEPT_MICROS);
-        snapshots.values().map(|(oldest, _)| *oldest).min().unwrap_or(kept).min(kept)
+        // The oracle stands still while nothing happens, and the horizon must pass its last timestamp all the same.
+        let newest = self.oracle.take(1).unwrap_or(Timestamp::MIN);
+        self.horizon.lock().report(now, newest, node, oldest)
     }
 }
 
@@ -340,8 +313,20 @@ impl CatalogApi for CatalogService {
         })?)
     }
 
-    async fn watch(&self) -> Answer<StateStream> {
-        Ok(WatchStream::new(self.published.subscribe()).map(Ok).boxed())
+    async fn watch(&self) -> Answer<UpdateStream> {
+        let (cluster, run) = (self.cluster(), self.run());
+        let mut sent: Option<Arc<CatalogState>> = None;
+        let updates = WatchStream::new(self.subscribe()).map(move |state| {
+            let delta = sent.as_ref().map_or_else(|| state.snapshot(), |sent| state.delta_from(sent));
+            sent = Some(state);
+            let position = CatalogPosition { run, version: delta.version };
+            Ok(CatalogUpdate { cluster, position, delta: rmp_serde::to_vec_named(&delta).expect("plain data always serialises").into() })
+        });
+        Ok(updates.boxed())
+    }
+
+    fn verify_position(&self, seen: CatalogPosition) -> Answer<()> {
+        Ok(self.require_position(seen)?)
     }
 
     async fn timestamps(&self, count: u32) -> Answer<Timestamp> {
@@ -349,19 +334,23 @@ impl CatalogApi for CatalogService {
     }
 
     async fn allocate_ids(&self, count: u32) -> Answer<u64> {
-        Ok(self.take_ids(count)?)
+        Ok(self.ids.lock().take(&self.store, count, u32::MAX.into())?)
+    }
+
+    async fn allocate_session_numbers(&self, count: u32) -> Answer<u64> {
+        Ok(self.session_numbers.lock().take(&self.store, count, u64::MAX)?)
     }
 
     async fn sequence(&self, sequence: Oid, call: SequenceCall) -> Answer<SequenceAnswer> {
         self.sequence_call(sequence, &call)
     }
 
-    async fn register(&self, request: RegisterRequest) -> Answer<WorkerId> {
+    async fn register(&self, request: RegisterRequest) -> Answer<Registration> {
         Ok(self.register_worker(request)?)
     }
 
-    async fn heartbeat(&self, worker: WorkerId) -> Answer<()> {
-        Ok(self.heard_of(worker)?)
+    async fn heartbeat(&self, heartbeat: Heartbeat) -> Answer<()> {
+        Ok(self.heard_of(heartbeat)?)
     }
 
     async fn coordinator_alive(&self, name: String, address: String) -> Answer<()> {
@@ -388,20 +377,28 @@ mod tests {
     use crate::objects::{Partition, PartitionMap};
     use crate::shadow::{Prepared, Shadow, Step};
 
-    #[test]
-    fn workers_that_register_at_once_get_ids_of_their_own() {
+    #[tokio::test]
+    async fn session_numbers_use_up_no_ids() {
+        let directory = tempfile::tempdir().unwrap();
+        let open = || CatalogService::open(directory.path(), Arc::new(SystemClock::new())).unwrap();
+        let service = open();
+        let id = service.allocate_ids(1).await.unwrap();
+        service.allocate_session_numbers(u32::MAX).await.unwrap();
+        let number = service.allocate_session_numbers(1).await.unwrap();
+        assert_eq!(service.allocate_ids(1).await.unwrap(), id + 1);
+        drop(service);
+        assert!(open().allocate_session_numbers(1).await.unwrap() > number);
+    }
+
+    #[tokio::test]
+    async fn a_watch_sends_only_what_has_changed() {
         let directory = tempfile::tempdir().unwrap();
         let service = CatalogService::open(directory.path(), Arc::new(SystemClock::new())).unwrap();
-        let register = |number: u32| {
-            let address = format!("127.0.0.1:{number}");
-            service.register_worker(RegisterRequest { id: None, address, groups: 1, last_timestamp: Timestamp::MIN }).unwrap()
-        };
-        let mut ids: Vec<WorkerId> = std::thread::scope(|scope| {
-            let threads: Vec<_> = (0..8).map(|number| scope.spawn(move || register(number))).collect();
-            threads.into_iter().map(|thread| thread.join().unwrap()).collect()
-        });
-        ids.sort_unstable();
-        assert_eq!(ids, (1..=8).map(WorkerId).collect::<Vec<_>>());
+        let mut updates = service.watch().await.unwrap();
+        updates.next().await.unwrap().unwrap();
+        service.heard_of_coordinator("new".to_owned(), "host:1".to_owned()).unwrap();
+        let delta: crate::delta::Delta = rmp_serde::from_slice(&updates.next().await.unwrap().unwrap().delta).unwrap();
+        assert_eq!(delta.entries.iter().map(|entry| entry.key.as_str()).collect::<Vec<_>>(), ["coordinator/new"]);
     }
 
     #[test]

@@ -1,401 +1,292 @@
-//! The catalog node's disk: one redb file with an entry for each object, and the counters.
+//! The catalog node's disk, format 2: `catalog.redb` ([`entries`]) and `MARKS` ([`marks`]). Both are verified and read at the start ([`load`]), and only
+//! written from then on.
 //!
-//! | table | key | value |
-//! | --- | --- | --- |
-//! | `objects` | kind and id, as `table/16384` | the object (MessagePack) |
-//! | `counters` | name | u64 |
-//! | `stands` | oid of a sequence | where it stands (MessagePack) |
+//! | key of an entry | value (MessagePack with named fields) |
+//! | --- | --- |
+//! | kind and id, as `table/16384` | the object ([`crate::delta`]) |
+//! | `stand/OID` | where a sequence stands |
+//! | `node/WORKER` | [`NodeRecord`] |
+//! | `run/ID` | the last version of an earlier run of the catalog |
+//!
+//! A directory of format 1 ([`format_1`]) is migrated when it is opened: `MARKS` is written first, then one commit replaces the tables.
 
+mod entries;
+mod file;
+mod format_1;
+mod load;
+mod marks;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
+use std::fmt::Display;
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use common::ids::{CatalogVersion, Oid, Timestamp, TransactionId};
-use redb::{Database, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition};
-use serde::Serialize;
+use bytes::Bytes;
+use common::ids::{CatalogVersion, LogPosition, Oid, WorkerId};
+use parking_lot::Mutex;
+use redb::StorageBackend;
+use rpc::identity::{ClusterId, NodeId, RunId};
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
-use crate::databases;
+use self::entries::{Header, Writer};
+use self::file::DiskFile;
+use self::load::{Loaded, load};
+use self::marks::Marks;
+use crate::delta::Entry;
 use crate::error::CatalogError;
 use crate::sequences::Stand;
-use crate::state::{CatalogState, Contents, Dropped};
+use crate::state::CatalogState;
 
-const OBJECTS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("objects");
-const COUNTERS: TableDefinition<'_, &str, u64> = TableDefinition::new("counters");
-const STANDS: TableDefinition<'_, u32, &[u8]> = TableDefinition::new("stands");
-const FILE: &str = "catalog.redb";
-/// The catalog is small: its pages need little memory.
-const CACHE_BYTES: usize = 8 << 20;
+const FORMAT: u64 = 2;
+const ENTRIES_FILE: &str = "catalog.redb";
+const MARKS_FILE: &str = "MARKS";
 
 /// The catalog's disk.
 #[derive(Debug)]
 pub struct Store {
-    database: Database,
-    path: PathBuf,
+    directory: PathBuf,
+    cluster: ClusterId,
+    run: RunId,
+    /// Locked before `marks`.
+    writer: Mutex<Writer>,
+    marks: Mutex<Marks>,
+    marks_file: Box<dyn StorageBackend>,
+}
+
+/// What a store held when it was opened.
+#[derive(Debug)]
+pub struct Stored {
+    pub(crate) state: CatalogState,
+    pub(crate) stands: HashMap<Oid, Stand>,
+    pub(crate) nodes: HashMap<WorkerId, NodeRecord>,
+    /// The last version of each earlier run.
+    pub(crate) runs: HashMap<RunId, CatalogVersion>,
+}
+
+/// What the catalog knows of a worker's directory.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct NodeRecord {
+    pub(crate) node: NodeId,
+    /// The worker's newest run.
+    pub(crate) run: RunId,
+    /// Its log is at least this long.
+    pub(crate) log_end: LogPosition,
+}
+
+/// A counter of which only a high-water mark is stored.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Counter {
+    Oracle,
+    Ids,
+    Sessions,
 }
 
 impl Store {
-    /// Opens or makes the catalog in a directory.
-    pub fn open(directory: &Path) -> Result<Self, CatalogError> {
-        let path = directory.join(FILE);
-        let failed = |message: String| CatalogError::Storage { path: path.display().to_string(), message };
-        std::fs::create_dir_all(directory).map_err(|e| failed(e.to_string()))?;
-        let database = Database::builder().set_cache_size(CACHE_BYTES).create(&path).map_err(|e| failed(e.to_string()))?;
-        let store = Self::over(database, path.clone())?;
-        // redb does not sync the directory of a new file.
-        std::fs::File::open(directory).and_then(|d| d.sync_all()).map_err(|e| failed(e.to_string()))?;
-        Ok(store)
+    /// Opens or creates the catalog in a directory.
+    pub fn open(directory: &Path) -> Result<(Self, Stored), CatalogError> {
+        let failed = |path: &Path, error| Fault::Io(error).at(path);
+        let loaded = read(directory)?;
+        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(|error| failed(directory, error))?;
+        let open = |name| DiskFile::open(&directory.join(name)).map_err(|error| failed(&directory.join(name), error));
+        let (entries, marks) = (open(ENTRIES_FILE)?, open(MARKS_FILE)?);
+        for created in directory.ancestors().take(2).filter(|path| path.is_dir()) {
+            std::fs::File::open(created).and_then(|opened| opened.sync_all()).map_err(|error| failed(created, error))?;
+        }
+        Self::start(directory, Arc::new(entries), Box::new(marks), loaded)
     }
 
-    /// Opens or makes the catalog in a file that is somewhere else.
-    pub fn open_backend(backend: impl StorageBackend) -> Result<Self, CatalogError> {
-        let failed = |error: redb::DatabaseError| CatalogError::Storage { path: FILE.to_owned(), message: error.to_string() };
-        Self::over(Database::builder().set_cache_size(CACHE_BYTES).create_with_backend(backend).map_err(failed)?, PathBuf::from(FILE))
+    /// Opens or creates the catalog in two files that are somewhere else.
+    pub fn open_backends(entries: impl StorageBackend, marks: impl StorageBackend) -> Result<(Self, Stored), CatalogError> {
+        let directory = Path::new("");
+        let contents = |file| file::contents(file).map_err(|error| Fault::Io(error).at(directory));
+        let loaded = load(directory, contents(&entries)?, &contents(&marks)?)?;
+        Self::start(directory, Arc::new(entries), Box::new(marks), loaded)
     }
 
-    fn over(database: Database, path: PathBuf) -> Result<Self, CatalogError> {
-        let store = Self { database, path };
-        let begun = store.database.begin_write().map_err(|e| store.failed(&e))?;
-        begun.open_table(OBJECTS).map_err(|e| store.failed(&e))?;
-        begun.open_table(COUNTERS).map_err(|e| store.failed(&e))?;
-        begun.open_table(STANDS).map_err(|e| store.failed(&e))?;
-        begun.commit().map_err(|e| store.failed(&e))?;
-        Ok(store)
+    /// Verifies a directory that must hold a catalog, and changes nothing. Returns its state.
+    pub fn check(directory: &Path) -> Result<CatalogState, CatalogError> {
+        Self::require(directory)?;
+        read(directory).map(|loaded| loaded.stored.state)
     }
 
-    fn failed(&self, error: &dyn std::error::Error) -> CatalogError {
-        CatalogError::Storage { path: self.path.display().to_string(), message: error.to_string() }
+    /// Refuses a directory in which [`Self::open`] would create a new catalog.
+    pub fn require(directory: &Path) -> Result<(), CatalogError> {
+        let path = directory.join(ENTRIES_FILE);
+        if path.metadata().is_ok_and(|file| file.len() > 0) { Ok(()) } else { Err(Fault::damaged("it is missing or empty").at(&path)) }
     }
 
-    /// The stored state; a new one in a new store.
-    pub fn load(&self) -> Result<CatalogState, CatalogError> {
-        let read = self.database.begin_read().map_err(|e| self.failed(&e))?;
-        let counters = read.open_table(COUNTERS).map_err(|e| self.failed(&e))?;
-        let counter =
-            |name: &str| -> Result<Option<u64>, CatalogError> { Ok(counters.get(name).map_err(|e| self.failed(&e))?.map(|v| v.value())) };
-        let Some(version) = counter("version")? else { return self.begin() };
-        let mut contents = Contents {
-            version: CatalogVersion(version),
-            schema_version: CatalogVersion(counter("schema_version")?.unwrap_or(version)),
-            ..Contents::default()
+    /// Begins a run. Each file records it, so that a copy of one of them from an earlier run does not fit the other.
+    fn start(
+        directory: &Path,
+        entries_file: Arc<dyn StorageBackend>,
+        marks_file: Box<dyn StorageBackend>,
+        Loaded { stored, marks, header }: Loaded,
+    ) -> Result<(Self, Stored), CatalogError> {
+        let (cluster, run, state) = (marks.cluster, RunId::random(), &stored.state);
+        let entries = match header {
+            Some(last) => vec![entry("run", last.run.0, &last.version)],
+            None => {
+                state.snapshot().entries.into_iter().chain(stored.stands.iter().map(|(oid, stand)| entry("stand", oid, stand))).collect()
+            }
         };
-        let objects = read.open_table(OBJECTS).map_err(|e| self.failed(&e))?;
-        for entry in objects.iter().map_err(|e| self.failed(&e))? {
-            let (key, value) = entry.map_err(|e| self.failed(&e))?;
-            load_object(&mut contents, key.value(), value.value())?;
-        }
-        if !contents.databases.is_empty() {
-            return Ok(CatalogState::from_contents(contents));
-        }
-        // It was made when there was one database.
-        let before = CatalogState::from_contents(contents.clone());
-        databases::add_first(&mut contents);
-        let now = CatalogState::from_contents(contents);
-        self.save(&before, &now)?;
-        Ok(now)
+        let header = Header {
+            format: FORMAT,
+            cluster,
+            run,
+            commits: header.map_or(0, |last| last.commits),
+            marks_syncs: 0,
+            version: state.version(),
+            schema_version: state.schema_version(),
+            made_at: state.delta_from(state).made_at,
+            digest: header.map_or(0, |last| last.digest),
+        };
+        let writer = Mutex::new(Writer::new(entries_file, header));
+        let store = Self { directory: directory.to_path_buf(), cluster, run, writer, marks: Mutex::new(marks), marks_file };
+        store.sync_marks(|_| {})?;
+        store.commit(|header| header, entries.iter())?;
+        store.sync_marks(|_| {})?;
+        Ok((store, stored))
     }
 
-    /// Writes what every catalog begins with: later steps write differences only.
-    fn begin(&self) -> Result<CatalogState, CatalogError> {
-        let first = CatalogState::new();
-        self.save(&CatalogState::from_contents(Contents::default()), &first)?;
-        Ok(first)
+    pub(crate) fn cluster(&self) -> ClusterId {
+        self.cluster
+    }
+
+    pub(crate) fn run(&self) -> RunId {
+        self.run
     }
 
     /// Makes the step from one state to the next durable: writes what differs.
-    pub fn save(&self, from: &CatalogState, to: &CatalogState) -> Result<(), CatalogError> {
-        let begun = self.database.begin_write().map_err(|e| self.failed(&e))?;
-        {
-            let mut objects = begun.open_table(OBJECTS).map_err(|e| self.failed(&e))?;
-            for (key, value) in differences(from.contents(), to.contents()) {
-                match value {
-                    Some(value) => objects.insert(key.as_str(), value.as_slice()).map_err(|e| self.failed(&e))?,
-                    None => objects.remove(key.as_str()).map_err(|e| self.failed(&e))?,
-                };
-            }
-            let mut stands = begun.open_table(STANDS).map_err(|e| self.failed(&e))?;
-            for oid in from.contents().sequences.keys().filter(|oid| !to.contents().sequences.contains_key(oid)) {
-                stands.remove(oid.0).map_err(|e| self.failed(&e))?;
-            }
-            let mut counters = begun.open_table(COUNTERS).map_err(|e| self.failed(&e))?;
-            counters.insert("version", to.version().0).map_err(|e| self.failed(&e))?;
-            counters.insert("schema_version", to.schema_version().0).map_err(|e| self.failed(&e))?;
-        }
-        begun.commit().map_err(|e| self.failed(&e))
-    }
-
-    fn counter(&self, name: &str) -> Result<Option<u64>, CatalogError> {
-        let read = self.database.begin_read().map_err(|e| self.failed(&e))?;
-        let counters = read.open_table(COUNTERS).map_err(|e| self.failed(&e))?;
-        Ok(counters.get(name).map_err(|e| self.failed(&e))?.map(|v| v.value()))
-    }
-
-    fn set_counter(&self, name: &str, value: u64) -> Result<(), CatalogError> {
-        let begun = self.database.begin_write().map_err(|e| self.failed(&e))?;
-        begun.open_table(COUNTERS).map_err(|e| self.failed(&e))?.insert(name, value).map_err(|e| self.failed(&e))?;
-        begun.commit().map_err(|e| self.failed(&e))
-    }
-
-    /// Where a sequence stands; `None` for one that was never asked.
-    pub(crate) fn stand(&self, sequence: Oid) -> Result<Option<Stand>, CatalogError> {
-        let read = self.database.begin_read().map_err(|e| self.failed(&e))?;
-        let stands = read.open_table(STANDS).map_err(|e| self.failed(&e))?;
-        let found = stands.get(sequence.0).map_err(|e| self.failed(&e))?;
-        found.map(|value| unpack(value.value())).transpose()
+    pub(crate) fn save(&self, from: &CatalogState, to: &CatalogState) -> Result<(), CatalogError> {
+        let delta = to.delta_from(from);
+        // A coordinator that shares the catalog's process ends with it.
+        let is_transient = |name| to.coordinators().any(|known| known.name == name && known.address.is_empty());
+        let objects = delta.entries.iter().filter(|entry| !entry.key.strip_prefix("coordinator/").is_some_and(is_transient));
+        let dropped = delta.entries.iter().filter(|entry| entry.value.is_none()).filter_map(|entry| entry.key.strip_prefix("sequence/"));
+        let stands: Vec<Entry> = dropped.map(|oid| Entry { key: format!("stand/{oid}"), value: None }).collect();
+        let next = |last| Header { version: delta.version, schema_version: delta.schema_version, made_at: delta.made_at, ..last };
+        self.commit(next, objects.chain(&stands))
     }
 
     pub(crate) fn set_stand(&self, sequence: Oid, stand: Stand) -> Result<(), CatalogError> {
-        let begun = self.database.begin_write().map_err(|e| self.failed(&e))?;
-        begun.open_table(STANDS).map_err(|e| self.failed(&e))?.insert(sequence.0, pack(&stand).as_slice()).map_err(|e| self.failed(&e))?;
-        begun.commit().map_err(|e| self.failed(&e))
+        self.commit(|header| header, [entry("stand", sequence, &stand)].iter())
     }
 
-    pub(crate) fn oracle_mark(&self) -> Result<u64, CatalogError> {
-        Ok(self.counter("oracle")?.unwrap_or(0))
+    pub(crate) fn set_nodes(&self, nodes: &[(WorkerId, NodeRecord)]) -> Result<(), CatalogError> {
+        let entries: Vec<Entry> = nodes.iter().map(|(id, record)| entry("node", id, record)).collect();
+        self.commit(|header| header, entries.iter())
     }
 
-    pub(crate) fn set_oracle_mark(&self, mark: u64) -> Result<(), CatalogError> {
-        self.set_counter("oracle", mark)
+    /// Takes back what a failed commit may have left in the file.
+    pub(crate) fn repair(&self) -> Result<(), CatalogError> {
+        let has_undo = self.writer.lock().has_undo();
+        if has_undo { self.commit(|header| header, [].iter()) } else { Ok(()) }
     }
 
-    pub(crate) fn ids_mark(&self) -> Result<Option<u64>, CatalogError> {
-        self.counter("ids")
+    pub(crate) fn mark(&self, counter: Counter) -> u64 {
+        *counter.of(&mut self.marks.lock())
     }
 
-    pub(crate) fn set_ids_mark(&self, mark: u64) -> Result<(), CatalogError> {
-        self.set_counter("ids", mark)
+    pub(crate) fn set_mark(&self, counter: Counter, mark: u64) -> Result<(), CatalogError> {
+        self.sync_marks(|marks| *counter.of(marks) = mark)
+    }
+
+    fn commit<'a>(&self, next: impl FnOnce(Header) -> Header, entries: impl Iterator<Item = &'a Entry>) -> Result<(), CatalogError> {
+        let mut writer = self.writer.lock();
+        let header = Header { marks_syncs: self.marks.lock().syncs, ..next(writer.header) };
+        writer.commit(header, entries).map_err(|fault| fault.at(&self.directory.join(ENTRIES_FILE)))?;
+        let mut marks = self.marks.lock();
+        marks.commits = writer.header.commits;
+        if let Err(error) = self.marks_file.write(0, &marks.encode()) {
+            tracing::warn!(%error, "a commit of the catalog is durable, but damage to it would go unnoticed");
+        }
+        Ok(())
+    }
+
+    fn sync_marks(&self, change: impl FnOnce(&mut Marks)) -> Result<(), CatalogError> {
+        let mut marks = self.marks.lock();
+        let mut next = Marks { syncs: marks.syncs + 1, ..*marks };
+        change(&mut next);
+        let written = self.marks_file.write(0, &next.encode()).and_then(|()| self.marks_file.sync_data());
+        written.map_err(|error| Fault::Io(error).at(&self.directory.join(MARKS_FILE)))?;
+        *marks = next;
+        Ok(())
     }
 }
 
-fn pack<T: Serialize>(value: &T) -> Vec<u8> {
-    rmp_serde::to_vec(value).expect("plain data always serialises")
+impl Stored {
+    fn of(state: CatalogState) -> Self {
+        Self { state, stands: HashMap::new(), nodes: HashMap::new(), runs: HashMap::new() }
+    }
 }
 
-fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CatalogError> {
-    Ok(rmp_serde::from_slice(bytes)?)
+impl Counter {
+    fn of(self, marks: &mut Marks) -> &mut u64 {
+        match self {
+            Self::Oracle => &mut marks.oracle,
+            Self::Ids => &mut marks.ids,
+            Self::Sessions => &mut marks.sessions,
+        }
+    }
 }
 
-fn load_object(contents: &mut Contents, key: &str, value: &[u8]) -> Result<(), CatalogError> {
-    match key.split('/').next().unwrap_or_default() {
-        "schema" => {
-            let schema: Arc<crate::objects::Schema> = unpack(value)?;
-            contents.schemas.insert(schema.oid, schema);
-        }
-        "table" => {
-            let table: Arc<crate::objects::Table> = unpack(value)?;
-            contents.tables.insert(table.oid, table);
-        }
-        "index" => {
-            let index: Arc<crate::objects::Index> = unpack(value)?;
-            contents.indexes.insert(index.oid, index);
-        }
-        "map" => {
-            let map: Arc<crate::objects::PartitionMap> = unpack(value)?;
-            contents.maps.insert(map.relation, map);
-        }
-        "worker" => {
-            let worker: Arc<crate::objects::Worker> = unpack(value)?;
-            contents.workers.insert(worker.id, worker);
-        }
-        "sequence" => {
-            let sequence: Arc<crate::objects::Sequence> = unpack(value)?;
-            contents.sequences.insert(sequence.oid, sequence);
-        }
-        "shadow" => {
-            let id = key.split_once('/').and_then(|(_, id)| id.parse().ok()).map(TransactionId);
-            let id = id.ok_or_else(|| CatalogError::Storage { path: key.to_owned(), message: "no transaction id".to_owned() })?;
-            contents.shadows.insert(id, unpack(value)?);
-        }
-        "view" => {
-            let view: Arc<crate::objects::View> = unpack(value)?;
-            contents.views.insert(view.oid, view);
-        }
-        "type" => {
-            let ty: Arc<common::user_types::UserType> = unpack(value)?;
-            contents.types.insert(ty.oid, ty);
-        }
-        "collation" => {
-            let collation: Arc<common::collations::CollationDefinition> = unpack(value)?;
-            contents.collations.insert(collation.oid, collation);
-        }
-        "comment" => {
-            let comment: Arc<crate::objects::Comment> = unpack(value)?;
-            let name = key.split_once('/').map_or(key, |(_, name)| name);
-            contents.comments.insert(name.to_owned(), comment);
-        }
-        "routine" => {
-            let routine: Arc<crate::routines::Routine> = unpack(value)?;
-            contents.routines.insert(routine.oid, routine);
-        }
-        "operator" => {
-            let operator: Arc<crate::operators::Operator> = unpack(value)?;
-            contents.operators.insert(operator.oid, operator);
-        }
-        "cast" => {
-            let cast: Arc<crate::operators::Cast> = unpack(value)?;
-            contents.casts.insert(cast.oid, cast);
-        }
-        "database" => load_database(contents, value)?,
-        "dropped" => {
-            // Once it was the version alone that was kept.
-            let of_version = |version| Dropped { version, at: Timestamp::MIN, epoch: None };
-            let (relation, dropped) =
-                unpack(value).or_else(|_| unpack(value).map(|(relation, version)| (relation, of_version(version))))?;
-            contents.dropped.insert(relation, dropped);
-        }
-        _ => return load_of_roles(contents, key, value),
-    }
-    Ok(())
+/// What is wrong with a file, before its name is known.
+#[derive(Debug)]
+enum Fault {
+    Io(io::Error),
+    /// A commit failed so late that it may be on the disk.
+    Uncertain(io::Error),
+    Damaged(String),
+    Format(u64),
 }
 
-/// Roles, and what belongs to them.
-fn load_of_roles(contents: &mut Contents, key: &str, value: &[u8]) -> Result<(), CatalogError> {
-    match key.split('/').next().unwrap_or_default() {
-        "role" => {
-            let role: Arc<crate::roles::Role> = unpack(value)?;
-            contents.roles.insert(role.oid, role);
-        }
-        "rights" => {
-            let rights: Arc<crate::roles::Rights> = unpack(value)?;
-            contents.rights.insert(rights.object, rights);
-        }
-        "login_settings" => {
-            let name = key.split_once('/').map_or(key, |(_, name)| name);
-            contents.login_settings.insert(name.to_owned(), unpack(value)?);
-        }
-        "default_privileges" => {
-            let defaults: Arc<crate::roles::DefaultPrivileges> = unpack(value)?;
-            contents.default_privileges.insert(defaults.oid, defaults);
-        }
-        "policy" => {
-            let policy: Arc<crate::policies::Policy> = unpack(value)?;
-            contents.policies.insert(policy.oid, policy);
-        }
-        "statistics" => {
-            let statistics: Arc<crate::statistics::Statistics> = unpack(value)?;
-            contents.statistics.insert(statistics.oid, statistics);
-        }
-        _ => return Err(CatalogError::Storage { path: key.to_owned(), message: "an object of an unknown kind".to_owned() }),
+impl Fault {
+    fn damaged(what: impl Display) -> Self {
+        Self::Damaged(what.to_string())
     }
-    Ok(())
+
+    fn at(self, path: &Path) -> CatalogError {
+        let path = path.display().to_string();
+        match self {
+            Self::Io(source) => CatalogError::Io { path, source },
+            Self::Uncertain(source) => CatalogError::Uncertain { path, source },
+            Self::Damaged(what) => CatalogError::Damaged { path, what },
+            Self::Format(found) => CatalogError::Format { path, found, expected: FORMAT },
+        }
+    }
 }
 
-fn load_database(contents: &mut Contents, value: &[u8]) -> Result<(), CatalogError> {
-    let database: Arc<databases::Database> = unpack(value)?;
-    contents.databases.insert(database.oid, database);
-    Ok(())
+impl<E: Into<redb::Error>> From<E> for Fault {
+    fn from(error: E) -> Self {
+        match error.into() {
+            redb::Error::Io(error) => Self::Io(error),
+            error @ redb::Error::PreviousIo => Self::Io(io::Error::other(error.to_string())),
+            error => Self::damaged(error),
+        }
+    }
 }
 
-type Difference = (String, Option<Vec<u8>>);
-
-fn differences(from: &Contents, to: &Contents) -> Vec<Difference> {
-    fn of<'a, K: Ord + std::fmt::Display + 'a, T: Serialize + 'a>(
-        kind: &str,
-        from: impl Fn(&K) -> Option<&'a Arc<T>>,
-        old_keys: impl Iterator<Item = &'a K>,
-        new: impl Iterator<Item = (&'a K, &'a Arc<T>)>,
-        is_kept: impl Fn(&K) -> bool,
-        out: &mut Vec<Difference>,
-    ) {
-        for (key, value) in new {
-            let old = from(key);
-            if old.is_some_and(|old| Arc::ptr_eq(old, value)) {
-                continue;
-            }
-            // Versions of a type that a user made are equal, and yet are not the same.
-            let packed = pack(&**value);
-            if old.is_none_or(|old| pack(&**old) != packed) {
-                out.push((format!("{kind}/{key}"), Some(packed)));
-            }
-        }
-        for key in old_keys {
-            if !is_kept(key) {
-                out.push((format!("{kind}/{key}"), None));
-            }
-        }
-    }
-    let mut out = Vec::new();
-    // A new kind of object is named here, or it does not compile: what is not stored is lost with the next start.
-    macro_rules! each {
-        ($($kind:literal $field:ident),*; besides $($other:ident),*) => {
-            let Contents { $($field,)* $($other: _,)* } = to;
-            $(of($kind, |k| from.$field.get(k), from.$field.keys(), $field.iter(), |k| $field.contains_key(k), &mut out);)*
-        };
-    }
-    each!(
-        "schema" schemas, "table" tables, "index" indexes, "map" maps, "worker" workers, "shadow" shadows, "sequence" sequences, "view" views,
-        "comment" comments, "type" types, "collation" collations, "routine" routines,
-        "operator" operators, "cast" casts, "database" databases, "role" roles, "rights" rights,
-        "login_settings" login_settings, "default_privileges" default_privileges, "policy" policies,
-        "statistics" statistics;
-        besides version, schema_version, made_at, dropped, coordinators
-    );
-    for (relation, dropped) in &to.dropped {
-        if !from.dropped.contains_key(relation) {
-            out.push((format!("dropped/{relation}"), Some(pack(&(relation, dropped)))));
-        }
-    }
-    for relation in from.dropped.keys().filter(|r| !to.dropped.contains_key(r)) {
-        out.push((format!("dropped/{relation}"), None));
-    }
-    out
+fn read(directory: &Path) -> Result<Loaded, CatalogError> {
+    let contents = |name| match std::fs::read(directory.join(name)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        read => read.map_err(|error| Fault::Io(error).at(&directory.join(name))),
+    };
+    load(directory, contents(ENTRIES_FILE)?, &contents(MARKS_FILE)?)
 }
 
-#[cfg(test)]
-mod tests {
-    use common::ids::RelationId;
+fn entry(kind: &str, id: impl Display, value: &impl Serialize) -> Entry {
+    Entry { key: format!("{kind}/{id}"), value: Some(pack(value)) }
+}
 
-    use super::*;
-    use crate::changes::Change;
-    use crate::objects::Schema;
+fn pack(value: &impl Serialize) -> Bytes {
+    rmp_serde::to_vec_named(value).expect("plain data always serialises").into()
+}
 
-    #[test]
-    fn what_a_catalog_begins_with_is_there_after_changes_and_a_restart() {
-        let directory = tempfile::tempdir().unwrap();
-        let mine = Schema { oid: Oid(16_384), name: "mine".to_owned(), owner: None, database: databases::POSTGRES };
-        let routine = crate::routines::tests::routine(Oid(16_385), mine.oid);
-        {
-            let store = Store::open(directory.path()).unwrap();
-            let first = store.load().unwrap();
-            let second = first.apply(&[Change::CreateSchema(mine), Change::PutRoutine(Box::new(routine))], Timestamp::MIN).unwrap();
-            store.save(&first, &second).unwrap();
-        }
-        let loaded = Store::open(directory.path()).unwrap().load().unwrap();
-        assert!(loaded.routine(Oid(16_385)).is_some());
-        let names: Vec<&str> = loaded.contents().schemas.values().map(|schema| schema.name.as_str()).collect();
-        assert_eq!(names, ["public", "public", "public", "mine"]);
-    }
-
-    #[test]
-    fn a_type_comes_back_as_it_was_changed_last() {
-        use common::enums::{EnumDefinition, EnumLabel, EnumType};
-        use common::user_types::{UserType, UserTypeKind};
-
-        let directory = tempfile::tempdir().unwrap();
-        let mood = |labels: &[&str]| {
-            let label = |(name, value): (&&str, i64)| EnumLabel { oid: Oid(16_390), value, name: (*name).to_owned() };
-            let (oid, array_oid) = (Oid(16_384), Oid(16_385));
-            let labels = labels.iter().zip(1..).map(label).collect();
-            let definition = EnumDefinition { oid, array_oid, name: "mood".into(), display_name: "mood".into(), labels };
-            let kind = UserTypeKind::Enum(EnumType::intern(definition));
-            UserType { oid, array_oid, schema: crate::state::PUBLIC_SCHEMA, name: "mood".into(), kind }
-        };
-        {
-            let store = Store::open(directory.path()).unwrap();
-            let first = store.load().unwrap();
-            let second = first.apply(&[Change::CreateType(mood(&["sad"]))], Timestamp::MIN).unwrap();
-            store.save(&first, &second).unwrap();
-            let third = second.apply(&[Change::AlterType(mood(&["sad", "ok"]))], Timestamp::MIN).unwrap();
-            store.save(&second, &third).unwrap();
-        }
-        let loaded = Store::open(directory.path()).unwrap().load().unwrap();
-        let UserTypeKind::Enum(found) = loaded.user_type(Oid(16_384)).unwrap().kind else { panic!("an enum") };
-        assert_eq!(found.definition().labels.len(), 2);
-    }
-
-    #[test]
-    fn what_was_dropped_is_read_in_its_older_form_too() {
-        let mut contents = Contents::default();
-        load_object(&mut contents, "dropped/7", &pack(&(RelationId(7), CatalogVersion(3)))).unwrap();
-        assert_eq!(contents.dropped[&RelationId(7)], Dropped { version: CatalogVersion(3), at: Timestamp::MIN, epoch: None });
-    }
+fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Fault> {
+    rmp_serde::from_slice(bytes).map_err(Fault::damaged)
 }

@@ -10,7 +10,7 @@ use catalog::service::CatalogService;
 use common::ids::{CatalogVersion, Oid, Timestamp, WorkerId};
 use parking_lot::Mutex;
 use redb::StorageBackend;
-use rpc::catalog_api::{CatalogApi, RegisterRequest, SequenceAnswer, SequenceCall, StateStream};
+use rpc::catalog_api::{CatalogApi, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall, UpdateStream};
 use rpc::error::RpcError;
 use rpc::worker_api::Answer;
 
@@ -44,7 +44,7 @@ impl CatalogApi for CatalogClient {
         self.call("propose", move |catalog| async move { catalog.propose(base, changes).await }).await
     }
 
-    async fn watch(&self) -> Answer<StateStream> {
+    async fn watch(&self) -> Answer<UpdateStream> {
         self.call("watch", |catalog| async move { catalog.watch().await }).await
     }
 
@@ -58,16 +58,20 @@ impl CatalogApi for CatalogClient {
         self.call("allocate_ids", move |catalog| async move { catalog.allocate_ids(count).await }).await
     }
 
+    async fn allocate_session_numbers(&self, count: u32) -> Answer<u64> {
+        self.call("allocate_session_numbers", move |catalog| async move { catalog.allocate_session_numbers(count).await }).await
+    }
+
     async fn sequence(&self, sequence: Oid, call: SequenceCall) -> Answer<SequenceAnswer> {
         self.call("sequence", move |catalog| async move { catalog.sequence(sequence, call).await }).await
     }
 
-    async fn register(&self, request: RegisterRequest) -> Answer<WorkerId> {
+    async fn register(&self, request: RegisterRequest) -> Answer<Registration> {
         self.call("register", |catalog| async move { catalog.register(request).await }).await
     }
 
-    async fn heartbeat(&self, worker: WorkerId) -> Answer<()> {
-        self.call("heartbeat", move |catalog| async move { catalog.heartbeat(worker).await }).await
+    async fn heartbeat(&self, heartbeat: Heartbeat) -> Answer<()> {
+        self.call("heartbeat", move |catalog| async move { catalog.heartbeat(heartbeat).await }).await
     }
 
     async fn coordinator_alive(&self, name: String, address: String) -> Answer<()> {

@@ -47,7 +47,7 @@ pub(crate) struct Cluster {
     pub(crate) network: Arc<Network>,
     pub(crate) registry: Arc<Registry>,
     clock: Arc<dyn Clock>,
-    catalog_file: CatalogFile,
+    catalog_files: [CatalogFile; 2],
     coordinators: Mutex<BTreeMap<Place, (SimulatedNode, Arc<Coordinator>)>>,
 }
 
@@ -88,7 +88,7 @@ impl Cluster {
             network,
             registry: Arc::default(),
             clock: Arc::new(SystemClock::new()),
-            catalog_file: CatalogFile::default(),
+            catalog_files: Default::default(),
             coordinators: Mutex::default(),
         });
         for place in places() {
@@ -151,8 +151,8 @@ impl Cluster {
 
     fn begin_catalog(&self) -> Result<(), Report> {
         self.registry.set_catalog(None);
-        let store = Store::open_backend(self.catalog_file.next_life())?;
-        let service = CatalogService::over(store, Arc::clone(&self.clock))?;
+        let [entries, marks] = self.catalog_files.each_ref().map(CatalogFile::next_life);
+        let service = CatalogService::over(Store::open_backends(entries, marks)?, Arc::clone(&self.clock));
         common::tasks::spawn("watch_workers", Arc::clone(&service).watch_workers(CancellationToken::new()));
         self.registry.set_catalog(Some(service));
         Ok(())

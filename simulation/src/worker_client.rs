@@ -12,8 +12,8 @@ use rpc::error::RpcError;
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
-    LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadAt, UndoRequest,
-    Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadAt, StorageTask,
+    UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
 use tokio::sync::mpsc;
 
@@ -247,5 +247,9 @@ impl WorkerApi for Client {
 
     async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>) -> Answer<Vec<PartitionSize>> {
         self.call("sizes", |worker| async move { worker.sizes(partitions).await }).await
+    }
+
+    async fn maintain(&self, task: StorageTask) -> Answer<()> {
+        self.call("maintain", move |worker| async move { worker.maintain(task).await }).await
     }
 }

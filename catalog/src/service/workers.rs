@@ -1,0 +1,216 @@
+//! The workers as the catalog knows them: which directory each is, whether it lives, and how far its log has come.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use common::ids::WorkerId;
+use rpc::catalog_api::{Heartbeat, RegisterRequest, Registration};
+use rpc::identity::{CatalogPosition, RunId};
+
+use crate::changes::Change;
+use crate::error::{CatalogError, Mismatch};
+use crate::objects::{Worker, WorkerState};
+use crate::service::CatalogService;
+use crate::state::CatalogState;
+use crate::store::NodeRecord;
+
+/// A worker that is not heard of for this long is marked down.
+pub(super) const WORKER_SILENCE: Duration = Duration::from_secs(6);
+
+/// The records of the workers' directories.
+#[derive(Debug)]
+pub(super) struct Nodes {
+    records: HashMap<WorkerId, NodeRecord>,
+    /// Those whose log has grown since they were stored.
+    unsaved: BTreeSet<WorkerId>,
+    /// Those that have registered and not reported since.
+    starting: BTreeSet<WorkerId>,
+}
+
+impl Nodes {
+    pub(super) fn new(records: HashMap<WorkerId, NodeRecord>) -> Self {
+        Self { records, unsaved: BTreeSet::new(), starting: BTreeSet::new() }
+    }
+
+    /// The worker that a directory is, or is to become.
+    fn identify(&self, state: &CatalogState, request: &RegisterRequest) -> Result<WorkerId, Mismatch> {
+        let by_directory = self.records.iter().find(|(_, record)| record.node == request.node).map(|(id, _)| *id);
+        let Some(id) = request.id.or(by_directory) else {
+            let mut at_address = state.workers().filter(|worker| !worker.address.is_empty() && worker.address == request.address);
+            if let Some(known) = at_address.find(|worker| holds_partitions(state, worker.id)) {
+                return Err(Mismatch::EmptyDirectory { worker: known.id, address: known.address.clone() });
+            }
+            let last = state.workers().map(|worker| worker.id).chain(self.records.keys().copied()).max();
+            return Ok(WorkerId(last.unwrap_or_default().0 + 1));
+        };
+        match self.records.get(&id) {
+            Some(record) if record.node != request.node => {
+                Err(Mismatch::OtherDirectory { worker: id, found: request.node, known: record.node })
+            }
+            Some(record) if request.log_end < record.log_end => {
+                Err(Mismatch::OldDirectory { worker: id, found: request.log_end, known: record.log_end })
+            }
+            None if state.worker(id).is_none() => Err(Mismatch::UnknownWorker(id)),
+            // Without a record, the worker has not started since the upgrade from format 1.
+            Some(_) | None => Ok(id),
+        }
+    }
+}
+
+/// Whether anything would be missing without the worker.
+pub fn holds_partitions(state: &CatalogState, worker: WorkerId) -> bool {
+    state.partition_maps().any(|map| map.partitions.iter().any(|partition| partition.worker == worker))
+}
+
+impl CatalogService {
+    pub(super) fn register_worker(&self, request: RegisterRequest) -> Result<Registration, CatalogError> {
+        let cluster = self.cluster();
+        if let Some(found) = request.cluster.filter(|found| *found != cluster) {
+            return Err(Mismatch::Cluster { found, known: cluster }.into());
+        }
+        request.seen.map_or(Ok(()), |seen| self.require_position(seen))?;
+        let mut nodes = self.nodes.lock();
+        let id = nodes.identify(&self.state(), &request)?;
+        self.oracle.advance_beyond(request.last_timestamp);
+        let record = NodeRecord { node: request.node, run: RunId::random(), log_end: request.log_end };
+        self.store.set_nodes(&[(id, record)])?;
+        nodes.records.insert(id, record);
+        nodes.starting.insert(id);
+        self.heard.lock().insert(id, self.clock.monotonic());
+        let version = self.change(|state| {
+            let worker = Worker { id, address: request.address, state: WorkerState::Up, groups: request.groups };
+            let is_known = state.worker(id).is_some_and(|known| **known == worker);
+            Ok(if is_known { Vec::new() } else { vec![Change::PutWorker(worker)] })
+        })?;
+        Ok(Registration { id, cluster, run: record.run, position: CatalogPosition { run: self.store.run(), version } })
+    }
+
+    pub(super) fn heard_of(&self, Heartbeat { worker: id, run, log_end }: Heartbeat) -> Result<(), CatalogError> {
+        let is_first = {
+            let nodes = &mut *self.nodes.lock();
+            let record = nodes.records.get_mut(&id).ok_or(Mismatch::UnknownWorker(id))?;
+            if record.run != run {
+                return Err(Mismatch::Superseded(id).into());
+            }
+            if log_end > record.log_end {
+                record.log_end = log_end;
+                nodes.unsaved.insert(id);
+            }
+            nodes.starting.remove(&id)
+        };
+        self.heard.lock().insert(id, self.clock.monotonic());
+        if is_first {
+            // From here on, no copy from before this start is accepted.
+            self.save_nodes()?;
+        }
+        self.mark_silent_workers()?;
+        let down =
+            |state: &CatalogState| state.worker(id).filter(|worker| worker.state != WorkerState::Up).map(|worker| Worker::clone(worker));
+        if down(&self.state()).is_some() {
+            self.change(|state| {
+                Ok(Vec::from_iter(down(state).map(|worker| Change::PutWorker(Worker { state: WorkerState::Up, ..worker }))))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Stores how far the workers' logs have come.
+    pub(super) fn save_nodes(&self) -> Result<(), CatalogError> {
+        let mut nodes = self.nodes.lock();
+        let unsaved: Vec<_> = nodes.unsaved.iter().filter_map(|id| Some((*id, *nodes.records.get(id)?))).collect();
+        if !unsaved.is_empty() {
+            self.store.set_nodes(&unsaved)?;
+            nodes.unsaved.clear();
+        }
+        Ok(())
+    }
+
+    /// Marks workers down that were not heard of lately. Runs with every heartbeat; [`Self::watch_workers`] runs it by time.
+    pub(super) fn mark_silent_workers(&self) -> Result<(), CatalogError> {
+        if self.silent_workers(&self.state.load()).is_empty() {
+            return Ok(());
+        }
+        self.change(|state| Ok(self.silent_workers(state)))?;
+        Ok(())
+    }
+
+    fn silent_workers(&self, state: &CatalogState) -> Vec<Change> {
+        let now = self.clock.monotonic();
+        let mut heard = self.heard.lock();
+        let mut is_silent = |w: &Worker| {
+            let last = *heard.entry(w.id).or_insert(now);
+            w.state == WorkerState::Up && now.saturating_sub(last) > WORKER_SILENCE
+        };
+        let silent = state.workers().filter(|w| is_silent(w));
+        silent.map(|w| Change::PutWorker(Worker { state: WorkerState::Down, ..Worker::clone(w) })).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use common::clock::SystemClock;
+    use common::ids::{CatalogVersion, LogPosition, Timestamp};
+    use rpc::identity::{ClusterId, NodeId};
+
+    use super::*;
+
+    fn open(directory: &tempfile::TempDir) -> Arc<CatalogService> {
+        CatalogService::open(directory.path(), Arc::new(SystemClock::new())).unwrap()
+    }
+
+    fn new_worker(number: u32) -> RegisterRequest {
+        let (node, address, log_end) = (NodeId(number.into()), format!("127.0.0.1:{number}"), LogPosition(10));
+        RegisterRequest { id: None, node, cluster: None, seen: None, log_end, address, groups: 1, last_timestamp: Timestamp::MIN }
+    }
+
+    fn refusal(service: &CatalogService, request: RegisterRequest) -> Mismatch {
+        match service.register_worker(request) {
+            Err(CatalogError::Mismatch(mismatch)) => mismatch,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn workers_that_register_at_once_get_ids_of_their_own() {
+        let directory = tempfile::tempdir().unwrap();
+        let service = open(&directory);
+        let register = |number: u32| service.register_worker(new_worker(number)).unwrap().id;
+        let mut ids: Vec<WorkerId> = std::thread::scope(|scope| {
+            let threads: Vec<_> = (0..8).map(|number| scope.spawn(move || register(number))).collect();
+            threads.into_iter().map(|thread| thread.join().unwrap()).collect()
+        });
+        assert_eq!(register(3), ids[3], "a worker that did not hear the answer gets the same one");
+        ids.sort_unstable();
+        assert_eq!(ids, (1..=8).map(WorkerId).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn only_the_directory_that_was_there_last_is_accepted() {
+        let directory = tempfile::tempdir().unwrap();
+        let first = open(&directory).register_worker(new_worker(1)).unwrap();
+        let beat = Heartbeat { worker: first.id, run: first.run, log_end: LogPosition(50) };
+        let service = open(&directory);
+        service.heard_of(beat).unwrap();
+        service.shut_down();
+        drop(service);
+
+        let service = open(&directory);
+        let (id, cluster, seen) = (Some(first.id), Some(first.cluster), Some(first.position));
+        let same = RegisterRequest { id, cluster, seen, log_end: LogPosition(50), ..new_worker(1) };
+        let with = |change: fn(&mut RegisterRequest)| {
+            let mut request = same.clone();
+            change(&mut request);
+            refusal(&service, request)
+        };
+        assert!(matches!(with(|request| request.cluster = Some(ClusterId(1))), Mismatch::Cluster { .. }));
+        assert!(matches!(with(|request| request.node = NodeId(2)), Mismatch::OtherDirectory { .. }));
+        assert!(matches!(with(|request| request.id = Some(WorkerId(2))), Mismatch::UnknownWorker(_)));
+        assert!(matches!(with(|request| request.log_end = LogPosition(49)), Mismatch::OldDirectory { .. }));
+        assert!(matches!(with(|request| request.seen.as_mut().unwrap().run = RunId(1)), Mismatch::OldCatalog { .. }));
+        assert!(matches!(with(|request| request.seen.as_mut().unwrap().version = CatalogVersion(99)), Mismatch::OldCatalog { .. }));
+        service.register_worker(same).unwrap();
+        assert!(matches!(service.heard_of(beat), Err(CatalogError::Mismatch(Mismatch::Superseded(_)))));
+    }
+}
