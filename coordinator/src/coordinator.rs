@@ -15,9 +15,9 @@ use common::sqlstate::SqlState;
 use parking_lot::Mutex;
 use query::planner::Planner;
 use rpc::catalog_api::CatalogApi;
-use rpc::coordinator_api::{CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionState, SessionTls};
+use rpc::coordinator_api::{CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock, SessionState, SessionTls};
 use rpc::directory::{CoordinatorDirectory, WorkerDirectory};
-use rpc::worker_api::{Answer, WorkerApi};
+use rpc::worker_api::{Answer, StorageTask, WorkerApi};
 use tokio_util::sync::CancellationToken;
 
 use crate::databases::{OpenDatabase, OpenDatabases};
@@ -25,6 +25,7 @@ use crate::notifications::Notifications;
 use crate::notifications::pending::Listening;
 use crate::prepared::StatementCache;
 use crate::sequences::Sequences;
+use crate::session_locks::AdvisorySessions;
 use crate::snapshots::{Snapshot, Snapshots};
 use crate::transaction::LiveTransactions;
 
@@ -144,7 +145,7 @@ pub struct Coordinator {
     /// Session numbers that are reserved for this coordinator.
     pids: tokio::sync::Mutex<Range<u64>>,
     /// The sessions that have, or ask for, advisory locks.
-    pub advisory_sessions: Mutex<HashSet<i32>>,
+    pub advisory_sessions: AdvisorySessions,
     /// Connections to the others.
     pub(crate) peers: CoordinatorDirectory,
     pub(crate) databases: OpenDatabases,
@@ -167,6 +168,7 @@ impl Coordinator {
             started_micros: clock.unix_micros(),
             catalog,
             cache,
+            peers: directory.coordinators(),
             directory,
             clock,
             statements: StatementCache::default(),
@@ -178,8 +180,7 @@ impl Coordinator {
             public: ArcSwap::new(public),
             sessions: Mutex::default(),
             pids: tokio::sync::Mutex::new(0..0),
-            advisory_sessions: Mutex::default(),
-            peers: CoordinatorDirectory::default(),
+            advisory_sessions: AdvisorySessions::default(),
             databases: OpenDatabases::default(),
             notifications: Notifications::default(),
         }))
@@ -192,7 +193,7 @@ impl Coordinator {
         if public.version() == current.version() {
             return public;
         }
-        let public = current.public();
+        let public = current.public_after(&public);
         self.public.store(Arc::clone(&public));
         public
     }
@@ -220,12 +221,12 @@ impl Coordinator {
         loop {
             if let Some(id) = pids.next() {
                 let pid = i32::try_from(id & 0x7fff_ffff).unwrap_or_default();
-                // 0 stands for nobody.
-                if pid != 0 {
+                // 0 stands for nobody, and after 2^31 sessions the numbers come round again.
+                if pid != 0 && !self.is_connected(pid) {
                     return Ok(pid);
                 }
             } else {
-                let first = self.catalog.allocate_ids(PIDS_AT_ONCE).await?;
+                let first = self.catalog.allocate_session_numbers(PIDS_AT_ONCE).await?;
                 *pids = first..first + u64::from(PIDS_AT_ONCE);
             }
         }
@@ -240,6 +241,23 @@ impl Coordinator {
             }
         });
         futures::future::join_all(calls).await;
+    }
+
+    /// CHECKPOINT: every worker flushes its memtables.
+    pub async fn checkpoint_storage(&self) -> Result<(), Report> {
+        self.maintain(StorageTask::Checkpoint).await
+    }
+
+    /// VACUUM FULL: every worker returns the disk space of what was deleted until now.
+    pub async fn compact_storage(&self) -> Result<(), Report> {
+        self.maintain(StorageTask::Compact(self.timestamp().await?)).await
+    }
+
+    async fn maintain(&self, task: StorageTask) -> Result<(), Report> {
+        let state = self.state();
+        let live = state.workers().filter(|worker| worker.state == catalog::objects::WorkerState::Up);
+        let calls = live.map(|worker| async move { self.worker(worker.id)?.maintain(task).await });
+        futures::future::try_join_all(calls).await.map(drop)
     }
 
     /// Admits a client, unless there are too many, or its database takes none.
@@ -334,6 +352,10 @@ impl CoordinatorApi for Coordinator {
         Ok(true)
     }
 
+    async fn advisory_locks(&self) -> Answer<Vec<SessionLock>> {
+        Ok(self.advisory_sessions.collect())
+    }
+
     async fn cancel(&self, pid: i32, secret: i32) -> Answer<()> {
         if let Some(session) = self.session(pid).filter(|session| session.secret == secret) {
             session.statement.lock().cancel();
@@ -342,7 +364,7 @@ impl CoordinatorApi for Coordinator {
     }
 }
 
-/// Session numbers are reserved in runs of this length: they come from the counter of the catalog's ids.
+/// Session numbers are reserved in runs of this length.
 const PIDS_AT_ONCE: u32 = 1_024;
 
 /// How long a node waits for a catalog version that it knows to exist.

@@ -5,9 +5,13 @@
 //!
 //! All advisory locks of a cluster are kept by the worker with the lowest id, so that no coordinator looks for one elsewhere and a new worker moves
 //! none. They go with the session; when its coordinator dies, the worker forgets them after some seconds.
+//!
+//! No session goes on without a lock that it has taken. A keeper that restarts collects the locks from the coordinators ([`AdvisorySessions::collect`]), and a
+//! holder is ended when the keeper has not confirmed it for [`LEASE`], which is before the keeper forgets it.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use common::datum::Datum;
@@ -15,6 +19,7 @@ use common::error::Report;
 use common::ids::{Oid, WorkerId};
 use common::sqlstate::SqlState;
 use parking_lot::Mutex;
+use rpc::coordinator_api::SessionLock;
 use rpc::locks::{AdvisoryKey, LockMode, LockWait, WaitLimit};
 use rpc::worker_api::WorkerApi;
 use tokio_util::sync::CancellationToken;
@@ -23,6 +28,8 @@ use crate::coordinator::{ConnectedSession, Coordinator};
 
 /// How often the keeper of advisory locks hears of the sessions that have some.
 const KEEP_SESSIONS: Duration = Duration::from_secs(1);
+/// How long a session may hold locks that the keeper has not confirmed.
+const LEASE: Duration = Duration::from_secs(8);
 
 /// How often a key is taken, in the two modes.
 #[derive(Clone, Copy, Default, Debug)]
@@ -68,11 +75,43 @@ struct OfTransaction {
     savepoints: Vec<usize>,
 }
 
+/// The sessions of a coordinator that have, or ask for, advisory locks.
+#[derive(Default)]
+pub struct AdvisorySessions {
+    sessions: Mutex<HashMap<i32, Weak<SessionLocks>>>,
+    /// How often a keeper has collected the locks.
+    collections: AtomicU64,
+}
+
+impl AdvisorySessions {
+    fn all(&self) -> Vec<Arc<SessionLocks>> {
+        self.sessions.lock().values().filter_map(Weak::upgrade).collect()
+    }
+
+    /// See [`rpc::coordinator_api::CoordinatorApi::advisory_locks`].
+    pub(crate) fn collect(&self) -> Vec<SessionLock> {
+        self.collections.fetch_add(1, Ordering::SeqCst);
+        let mut held = Vec::new();
+        for locks in self.all().iter().filter(|locks| !locks.connection.is_cancelled()) {
+            let taken = locks.taken.lock();
+            held.extend(
+                taken.iter().filter_map(|(key, taken)| Some(SessionLock { session: locks.session, key: *key, mode: taken.mode()? })),
+            );
+        }
+        held
+    }
+}
+
 /// The advisory locks of one session.
 pub struct SessionLocks {
     coordinator: Arc<Coordinator>,
+    this: Weak<Self>,
     session: i32,
     database: Oid,
+    /// Ends the session.
+    connection: CancellationToken,
+    /// When the keeper last knew of the locks, by the monotonic clock.
+    confirmed: Mutex<Duration>,
     taken: Mutex<HashMap<AdvisoryKey, Taken>>,
     of_transaction: Mutex<OfTransaction>,
     warnings: Mutex<Vec<Report>>,
@@ -98,7 +137,10 @@ impl Asked {
 impl SessionLocks {
     /// None yet.
     pub fn new(coordinator: &Arc<Coordinator>, connected: &ConnectedSession) -> Arc<Self> {
-        Arc::new(Self {
+        Arc::new_cyclic(|this| Self {
+            this: Weak::clone(this),
+            connection: connected.connection.clone(),
+            confirmed: Mutex::default(),
             coordinator: Arc::clone(coordinator),
             session: connected.pid,
             database: connected.database_oid(),
@@ -136,16 +178,28 @@ impl SessionLocks {
     async fn lock(&self, key: AdvisoryKey, asked: &Asked, wait: LockWait) -> Result<bool, Report> {
         let is_held =
             self.taken.lock().get(&key).is_some_and(|taken| taken.by_session.get(asked.mode) + taken.by_transaction.get(asked.mode) > 0);
-        if !is_held {
+        let all = &self.coordinator.advisory_sessions;
+        let mut taken = loop {
+            if is_held {
+                break self.taken.lock();
+            }
             let unsure = Unsure { locks: self, key, is_settled: false };
-            self.coordinator.advisory_sessions.lock().insert(self.session);
+            all.sessions.lock().insert(self.session, Weak::clone(&self.this));
+            let collections = all.collections.load(Ordering::SeqCst);
             let locked = keeper(&self.coordinator)?.advisory_lock(key, asked.mode, wait).await;
             unsure.settled();
             if !locked? {
                 return Ok(false);
             }
+            let taken = self.taken.lock();
+            // Otherwise the grant may be one of a keeper that has restarted since, and has not seen it.
+            if collections == all.collections.load(Ordering::SeqCst) {
+                break taken;
+            }
+        };
+        if taken.is_empty() {
+            *self.confirmed.lock() = self.coordinator.clock.monotonic();
         }
-        let mut taken = self.taken.lock();
         let taken = taken.entry(key).or_default();
         let counts = if asked.for_transaction { &mut taken.by_transaction } else { &mut taken.by_session };
         *counts.of(asked.mode) += 1;
@@ -176,6 +230,14 @@ impl SessionLocks {
             keeper(&self.coordinator)?.advisory_unlock(self.session, key, keep).await?;
         }
         Ok(true)
+    }
+
+    fn end_if_expired(&self, now: Duration) {
+        let taken = self.taken.lock();
+        if !taken.is_empty() && now.saturating_sub(*self.confirmed.lock()) > LEASE && !self.connection.is_cancelled() {
+            tracing::warn!(session = self.session, "ending a session: the worker that keeps its advisory locks does not confirm them");
+            self.connection.cancel();
+        }
     }
 
     /// SAVEPOINT.
@@ -265,7 +327,7 @@ impl Drop for Unsure<'_> {
 
 impl Drop for SessionLocks {
     fn drop(&mut self) {
-        if !self.coordinator.advisory_sessions.lock().remove(&self.session) {
+        if self.coordinator.advisory_sessions.sessions.lock().remove(&self.session).is_none() {
             return;
         }
         let (coordinator, session) = (Arc::clone(&self.coordinator), self.session);
@@ -279,18 +341,41 @@ impl Drop for SessionLocks {
     }
 }
 
-/// Tells the keeper of advisory locks, until `stop`, which sessions live.
+/// Tells the keeper of advisory locks, until `stop`, which sessions live, and ends the holders whose lease has run out.
 pub async fn keep_sessions(coordinator: Arc<Coordinator>, stop: CancellationToken) {
-    while stop.run_until_cancelled(tokio::time::sleep(KEEP_SESSIONS)).await.is_some() {
-        let sessions: Vec<i32> = coordinator.advisory_sessions.lock().iter().copied().collect();
-        if sessions.is_empty() {
-            continue;
+    let renew = async {
+        loop {
+            tokio::time::sleep(KEEP_SESSIONS).await;
+            if let Err(error) = renew_leases(&coordinator).await {
+                tracing::debug!(%error, "the keeper of advisory locks does not answer");
+            }
         }
-        let Ok(worker) = keeper(&coordinator) else { continue };
-        if let Some(Err(error)) = stop.run_until_cancelled(worker.keep_sessions(sessions)).await {
-            tracing::debug!(%error, "the keeper of advisory locks does not answer");
+    };
+    let expire = async {
+        loop {
+            tokio::time::sleep(KEEP_SESSIONS / 2).await;
+            let now = coordinator.clock.monotonic();
+            coordinator.advisory_sessions.all().iter().for_each(|locks| locks.end_if_expired(now));
         }
+    };
+    stop.run_until_cancelled(futures::future::join(renew, expire)).await;
+}
+
+async fn renew_leases(coordinator: &Coordinator) -> Result<(), Report> {
+    let sent = coordinator.clock.monotonic();
+    let sessions: Vec<i32> = coordinator.advisory_sessions.sessions.lock().keys().copied().collect();
+    if sessions.is_empty() {
+        return Ok(());
     }
+    keeper(coordinator)?.keep_sessions(sessions).await?;
+    let now = coordinator.clock.monotonic();
+    for locks in coordinator.advisory_sessions.all() {
+        // An answer that comes after the lease confirms nothing: the keeper may have forgotten the session meanwhile.
+        locks.end_if_expired(now);
+        let mut confirmed = locks.confirmed.lock();
+        *confirmed = sent.max(*confirmed);
+    }
+    Ok(())
 }
 
 /// The worker that keeps the advisory locks.

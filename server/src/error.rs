@@ -25,12 +25,18 @@ pub(crate) enum ServerError {
     DataIo { path: PathBuf, cause: io::Error },
     #[error("data directory {} has other files in it, and none of Partita's", path.display())]
     DataForeign { path: PathBuf },
-    #[error("data directory {} is of another kind or version: it says \"{found}\", not \"{expected}\"", path.display())]
+    #[error("data directory {} is of another kind or version, or damaged: its file PARTITA says \"{found}\", not \"{expected}\"", path.display())]
     DataFormat { path: PathBuf, found: String, expected: String },
     #[error("data directory {} is in use by another process", path.display())]
     DataInUse { path: PathBuf },
     #[error("data directory {} has {found} workers, and cannot be started with {asked}", path.display())]
     TooFewWorkers { path: PathBuf, found: u32, asked: u32 },
+    #[error("{} is missing or empty, but this data directory has had it", path.display())]
+    PartMissing { path: PathBuf },
+    #[error("{} is not a data directory of Partita", path.display())]
+    NoDataDirectory { path: PathBuf },
+    #[error("data directory {} is damaged: {faults} fault(s)", path.display())]
+    Damaged { path: PathBuf, faults: usize },
     #[error("{what}: {}", in_one_line(.report))]
     Part { what: String, report: Box<Report> },
     #[error("{0} ended before it was told to")]
@@ -52,7 +58,10 @@ impl SqlError for ServerError {
             }
             Self::Runtime(_) | Self::EndedEarly(_) => SqlState::INTERNAL_ERROR,
             Self::Listen { .. } | Self::DataIo { .. } => SqlState::IO_ERROR,
-            Self::DataForeign { .. } | Self::DataFormat { .. } | Self::TooFewWorkers { .. } => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            Self::DataForeign { .. } | Self::NoDataDirectory { .. } | Self::DataFormat { .. } | Self::TooFewWorkers { .. } => {
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
+            }
+            Self::PartMissing { .. } | Self::Damaged { .. } => SqlState::DATA_CORRUPTED,
             Self::DataInUse { .. } => SqlState::OBJECT_IN_USE,
             Self::Part { report, .. } => report.sqlstate,
         }

@@ -20,6 +20,8 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use clap::Parser;
+use rustix::fs::Mode;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing_subscriber::EnvFilter;
 
 use crate::arguments::Arguments;
@@ -45,8 +47,10 @@ fn main() -> ExitCode {
 fn run(arguments: Arguments) -> Result<(), ServerError> {
     let config = Config::load(arguments)?;
     start_log(&config.log)?;
+    prepare_process();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
+        .max_blocking_threads(common::tasks::BLOCKING_THREADS_MAX)
         .thread_name("partita")
         .thread_stack_size(STACK_BYTES)
         .build()
@@ -63,6 +67,15 @@ fn run(arguments: Arguments) -> Result<(), ServerError> {
             Settings::Certs { directory, hosts } => listeners::certs::run(&directory, &hosts),
         }
     })
+}
+
+/// Makes the files of this process private, and raises its soft limit of open files, which is commonly below `connections_max`.
+fn prepare_process() {
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    let limit = getrlimit(Resource::Nofile);
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
+        tracing::warn!(%error, limit = limit.current, "the limit of open files could not be raised");
+    }
 }
 
 fn start_log(filter: &str) -> Result<(), ServerError> {

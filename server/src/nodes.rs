@@ -8,22 +8,91 @@ pub(crate) mod coordinator;
 pub(crate) mod start;
 pub(crate) mod worker;
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ::catalog::client::CatalogCache;
+use ::catalog::service::CatalogService;
+use ::catalog::store::Store;
 use common::clock::{Clock, SystemClock};
+use rpc::catalog_api::CatalogApi;
 use rpc::directory::DynamicDirectory;
+use rpc::grpc::{CatalogClient, Membership};
 use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 
+use crate::data_directory::DataDirectory;
 use crate::error::ServerError;
 
 /// Clients' statements have this long to end when a coordinator stops.
 const CLIENTS_GRACE: Duration = Duration::from_secs(10);
+/// More than this is of no use to the storage.
+const STORAGE_BYTES_MAX: usize = 768 << 20;
 
 fn clock() -> Arc<dyn Clock> {
     Arc::new(SystemClock::new())
+}
+
+/// The part of a process's memory budget that its workers' memtables and caches get; statements get the rest.
+fn storage_share(memory_bytes: usize) -> usize {
+    (memory_bytes / 8 * 3).min(STORAGE_BYTES_MAX)
+}
+
+/// Gives the statements of this process their memory, and a place to spill to.
+fn limit_statements(memory_bytes: usize, spill_directory: &Path) -> Result<(), ServerError> {
+    query::memory::configure(memory_bytes, spill_directory).map_err(ServerError::part("cannot prepare the directory for spill files"))
+}
+
+/// How a node talks to others.
+fn membership(cluster_tls: Option<&Path>) -> Result<Membership, ServerError> {
+    let Some(directory) = cluster_tls else { return Ok(Membership::default()) };
+    Membership::with_tls(directory).map_err(|error| ServerError::part("cannot use cluster TLS")(error.into()))
+}
+
+/// Opens the catalog of a directory; a new one only if the directory has never had one.
+fn open_catalog(data: &DataDirectory, clock: Arc<dyn Clock>) -> Result<Arc<CatalogService>, ServerError> {
+    let directory = data.part("catalog");
+    let required = if data.is_complete() { Store::require(&directory).map_err(Into::into) } else { Ok(()) };
+    required.and_then(|()| CatalogService::open(&directory, clock)).map_err(ServerError::part("cannot open the catalog"))
+}
+
+/// What a node has once it has reached the catalog.
+struct Joined {
+    catalog: Arc<dyn CatalogApi>,
+    cache: Arc<CatalogCache>,
+    directory: Arc<DynamicDirectory>,
+}
+
+/// Waits for the catalog at an address, and follows it until `beside`; `None` if `stop` comes first.
+async fn join(
+    address: &str,
+    membership: &Membership,
+    stop: &CancellationToken,
+    beside: &CancellationToken,
+) -> Result<Option<Joined>, ServerError> {
+    let failed = || ServerError::part("cannot join the cluster");
+    let catalog: Arc<dyn CatalogApi> = Arc::new(CatalogClient::new(address, membership).map_err(|error| failed()(error.into()))?);
+    let Some(cache) = stop.run_until_cancelled(CatalogCache::start(Arc::clone(&catalog), beside.clone())).await else { return Ok(None) };
+    let cache = cache.map_err(failed())?;
+    let directory = Arc::new(DynamicDirectory::new(membership.clone()));
+    follow_workers(&cache, &directory, beside.clone());
+    Ok(Some(Joined { catalog, cache, directory }))
+}
+
+/// Serves as long as the node can follow the catalog; otherwise stops it, and fails with the reason.
+async fn while_following(
+    cache: &CatalogCache,
+    stop: &CancellationToken,
+    serving: impl Future<Output = Result<(), ServerError>>,
+) -> Result<(), ServerError> {
+    let mut serving = std::pin::pin!(serving);
+    let reason = tokio::select! {
+        served = &mut serving => return served,
+        reason = cache.failed() => reason,
+    };
+    stop.cancel();
+    serving.await.and(Err(ServerError::part("cannot stay in the cluster")(reason)))
 }
 
 /// Keeps the directory as the catalog tells: what is known now at once, the rest until `stop`.

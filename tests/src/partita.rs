@@ -137,6 +137,11 @@ impl Cluster {
         self.address_of(0)
     }
 
+    /// What nodes join.
+    pub fn catalog_address(&self) -> &str {
+        &self.catalog_address
+    }
+
     /// Where clients of a coordinator connect.
     pub fn address_of(&self, coordinator: usize) -> &Address {
         &self.coordinators[coordinator].address

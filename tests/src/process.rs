@@ -79,6 +79,11 @@ impl Process {
         assert!(sent.success(), "cannot send {signal:?}");
     }
 
+    /// The process id.
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Whether it still runs.
     pub fn is_running(&mut self) -> bool {
         self.child.try_wait().unwrap().is_none()

@@ -1,27 +1,30 @@
 //! The worker: opened over a directory, registered at the catalog, called through [`WorkerApi`].
 
+pub(crate) mod identity;
+mod maintenance;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use catalog::client::CatalogCache;
 use common::clock::Clock;
 use common::error::{Report, SqlError};
-use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{CatalogVersion, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
 use query::scan::ScanSource;
-use rpc::catalog_api::{CatalogApi, RegisterRequest};
-use rpc::directory::{CoordinatorDirectory, WorkerDirectory};
+use rpc::catalog_api::CatalogApi;
+use rpc::directory::WorkerDirectory;
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
-    LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, UndoRequest, Vote,
-    WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, StorageTask,
+    UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
-use storage::{Engine, EngineOptions, Record};
+use storage::{Engine, EngineOptions};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use self::identity::Registered;
 use crate::commit::Pipeline;
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
@@ -31,9 +34,6 @@ use crate::locks::LockTable;
 use crate::participants::Participants;
 use crate::scan::StorageScan;
 use crate::sizes::Sizes;
-
-/// Where a worker keeps its id: group 0, under this key.
-const ID_KEY: &[u8] = b"worker_id";
 
 /// How to open a worker.
 #[derive(Clone, Debug)]
@@ -77,23 +77,23 @@ impl Worker {
         directory: Arc<dyn WorkerDirectory>,
         clock: Arc<dyn Clock>,
     ) -> Result<Arc<Self>, Report> {
-        let groups = engine_options.groups;
+        let (groups, segment_bytes) = (engine_options.groups, engine_options.segment_bytes);
         let engine = common::tasks::blocking(move || Engine::open(engine_options))
             .await
             .map_err(|error| WorkerError::Background(error.to_string()))?
             .map_err(|error| error.report())?;
-        let id = register(&engine, catalog.as_ref(), address, groups).await?;
+        let registered = Registered::register(&engine, catalog.as_ref(), address, groups).await?;
         let pipeline = Pipeline::start(Arc::clone(&engine), Arc::clone(&catalog))?;
         let locks = LockTable::new();
         let participants = Participants::new(&locks);
         let core = Arc::new(Core {
-            id,
+            id: registered.id,
             groups,
             engine,
             catalog,
             cache,
+            coordinators: directory.coordinators(),
             directory,
-            coordinators: CoordinatorDirectory::default(),
             clock,
             pipeline,
             locks,
@@ -102,12 +102,12 @@ impl Worker {
             advisory: crate::advisory::Advisory::default(),
             validator: Arc::default(),
             sizes: Sizes::default(),
-            feeds: Feeds::default(),
+            feeds: Feeds::new(segment_bytes),
             marks: Marks::default(),
         });
         core.recover_transactions().await?;
         let stop = CancellationToken::new();
-        let tasks = crate::tasks::start(&core, &stop);
+        let tasks = crate::tasks::start(&core, registered, &stop);
         Ok(Arc::new(Self { core, tasks: parking_lot::Mutex::new(tasks), _stop_at_drop: stop.clone().drop_guard(), stop }))
     }
 
@@ -140,23 +140,6 @@ impl Worker {
     }
 }
 
-/// Registers under the id on disk; a new worker's id is on disk before it is used.
-async fn register(engine: &Arc<Engine>, catalog: &dyn CatalogApi, address: String, groups: u32) -> Result<WorkerId, Report> {
-    let stored = engine.metadata(GroupId(0), ID_KEY).and_then(|bytes| Some(u32::from_be_bytes(bytes.as_ref().try_into().ok()?)));
-    let request = RegisterRequest { id: stored.map(WorkerId), address, groups, last_timestamp: engine.last_timestamp() };
-    let id = catalog.register(request).await?;
-    if stored.is_none() {
-        let value = Some(Bytes::copy_from_slice(&id.0.to_be_bytes()));
-        let frame = vec![(GroupId(0), Record::Metadata { key: Bytes::from_static(ID_KEY), value })];
-        let engine = Arc::clone(engine);
-        common::tasks::blocking(move || engine.append(&[frame]))
-            .await
-            .map_err(|error| WorkerError::Background(error.to_string()))?
-            .map_err(|error| error.report())?;
-    }
-    Ok(id)
-}
-
 #[async_trait]
 impl WorkerApi for Worker {
     async fn get(&self, request: GetRequest) -> Answer<Vec<Option<FoundRow>>> {
@@ -180,20 +163,24 @@ impl WorkerApi for Worker {
     }
 
     async fn advisory_lock(&self, key: AdvisoryKey, mode: LockMode, wait: LockWait) -> Answer<bool> {
+        self.core.recover_advisory_locks().await;
         Ok(self.core.advisory_lock(key, mode, wait).await?)
     }
 
     async fn advisory_unlock(&self, session: i32, key: AdvisoryKey, keep: Option<LockMode>) -> Answer<()> {
+        self.core.recover_advisory_locks().await;
         self.core.advisory_unlock(session, key, keep);
         Ok(())
     }
 
     async fn keep_sessions(&self, sessions: Vec<i32>) -> Answer<()> {
+        self.core.recover_advisory_locks().await;
         self.core.advisory.keep(&sessions, self.core.clock.monotonic());
         Ok(())
     }
 
     async fn end_session(&self, session: i32) -> Answer<()> {
+        self.core.recover_advisory_locks().await;
         self.core.advisory.end(session);
         Ok(())
     }
@@ -263,5 +250,9 @@ impl WorkerApi for Worker {
 
     async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>) -> Answer<Vec<PartitionSize>> {
         Ok(crate::sizes::sizes(&self.core, partitions).await)
+    }
+
+    async fn maintain(&self, task: StorageTask) -> Answer<()> {
+        self.core.maintain(task).await
     }
 }

@@ -2,12 +2,9 @@
 
 use std::sync::Arc;
 
-use ::catalog::client::CatalogCache;
 use ::coordinator::coordinator::{Coordinator, CoordinatorOptions};
-use rpc::catalog_api::CatalogApi;
 use rpc::coordinator_api::CoordinatorApi;
-use rpc::directory::DynamicDirectory;
-use rpc::grpc::{CatalogClient, Served};
+use rpc::grpc::Served;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{ClientSettings, CoordinatorSettings};
@@ -16,27 +13,30 @@ use crate::listeners::clients::Clients;
 use crate::{listeners, nodes};
 
 pub(crate) async fn run(settings: CoordinatorSettings, stop: CancellationToken) -> Result<(), ServerError> {
+    let membership = nodes::membership(settings.cluster_tls.as_deref())?;
     let clients = Clients::bind(&settings.client).await?;
     let nodes_port = listeners::bind(&settings.rpc).await?;
     let address = listeners::advertised(nodes_port.address, settings.advertise.as_deref())?;
-    let catalog = CatalogClient::new(&settings.join).map_err(|error| ServerError::part("cannot join the cluster")(error.into()))?;
-    let catalog: Arc<dyn CatalogApi> = Arc::new(catalog);
+    // A coordinator has no data directory. Its address is its own, and the next one there clears what a crash has left.
+    let spill = std::env::temp_dir().join(format!("partita-spill-{}-{}", rustix::process::geteuid().as_raw(), clients.address()));
+    nodes::limit_statements(settings.client.memory_bytes_max, &spill)?;
     let beside = CancellationToken::new();
     let _stop_beside = beside.clone().drop_guard();
-    let Some(cache) = stop.run_until_cancelled(CatalogCache::start(Arc::clone(&catalog), beside.clone())).await else { return Ok(()) };
-    let cache = cache.map_err(ServerError::part("cannot join the cluster"))?;
-    let directory = Arc::new(DynamicDirectory::new());
-    nodes::follow_workers(&cache, &directory, beside.clone());
+    let Some(nodes::Joined { catalog, cache, directory }) = nodes::join(&settings.join, &membership, &stop, &beside).await? else {
+        return Ok(());
+    };
     let options = CoordinatorOptions { address, ..options(&settings.client) };
-    let coordinator =
-        Coordinator::new(options, catalog, cache, directory, nodes::clock()).map_err(ServerError::part("cannot start the coordinator"))?;
+    let coordinator = Coordinator::new(options, catalog, Arc::clone(&cache), directory, nodes::clock())
+        .map_err(ServerError::part("cannot start the coordinator"))?;
     let api = Arc::clone(&coordinator) as Arc<dyn CoordinatorApi>;
-    let served = Served { coordinator: Some(api), ..Served::default() };
-    common::tasks::spawn("rpc", rpc::grpc::serve(nodes_port.listener, served, stop.clone()));
+    let served = Served { coordinator: Some((coordinator.options.name.clone(), api)), ..Served::default() };
+    common::tasks::spawn("rpc", rpc::grpc::serve(nodes_port.listener, served, membership, stop.clone()));
     let psql = listeners::psql(clients.address());
     let serving = clients.serve(coordinator, stop.clone()).await?;
     listeners::say_ready(&format!("partita coordinator is ready: {psql}"));
-    nodes::served(&stop, "the coordinator", serving).await
+    let served = nodes::while_following(&cache, &stop, nodes::served(&stop, "the coordinator", serving)).await;
+    _ = std::fs::remove_dir_all(spill);
+    served
 }
 
 /// The name tells coordinators apart in the whole cluster, and need not outlive the process, as nothing of a coordinator does.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ::catalog::client::CatalogCache;
-use ::catalog::service::CatalogService;
+use ::catalog::service::holds_partitions;
 use ::coordinator::coordinator::Coordinator;
 use ::worker::{Worker, WorkerOptions};
 use rpc::catalog_api::CatalogApi;
@@ -12,23 +12,30 @@ use rpc::worker_api::WorkerApi;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::StartSettings;
-use crate::data_directory::DataDirectory;
+use crate::data_directory::{DataDirectory, Kind};
 use crate::error::ServerError;
 use crate::listeners::clients::Clients;
 use crate::{listeners, nodes};
 
 pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Result<(), ServerError> {
     let clients = Clients::bind(&settings.client).await?;
-    let data = DataDirectory::claim(&settings.data, "start")?;
+    let data = DataDirectory::claim(&settings.data, Kind::Start)?;
     let count = data.workers(settings.workers)?;
+    let storage_bytes = nodes::storage_share(settings.client.memory_bytes_max);
+    nodes::limit_statements(settings.client.memory_bytes_max - storage_bytes, &data.part("spill"))?;
     let clock = nodes::clock();
-    let service = CatalogService::open(&data.part("catalog"), Arc::clone(&clock)).map_err(ServerError::part("cannot open the catalog"))?;
+    let service = nodes::open_catalog(&data, Arc::clone(&clock))?;
+    let state = service.state();
+    for worker in state.workers().filter(|worker| holds_partitions(&state, worker.id)) {
+        data.require(&data.worker(worker.id.0))?;
+    }
+    drop(state);
     let catalog = Arc::clone(&service) as Arc<dyn CatalogApi>;
     let beside = CancellationToken::new();
     let _stop_beside = beside.clone().drop_guard();
     common::tasks::spawn("watch_workers", Arc::clone(&service).watch_workers(beside.clone()));
-    let cache = CatalogCache::start(Arc::clone(&catalog), beside.clone()).await.map_err(ServerError::part("cannot read the catalog"))?;
-    let directory = Arc::new(DynamicDirectory::new());
+    let cache = CatalogCache::beside(&service, beside.clone());
+    let directory = Arc::new(DynamicDirectory::default());
     nodes::follow_workers(&cache, &directory, beside.clone());
 
     let shared: Arc<dyn WorkerDirectory> = Arc::clone(&directory) as _;
@@ -51,6 +58,8 @@ pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Res
         }
     }
 
+    data.set_complete()?;
+
     // The first statement finds the workers in its catalog.
     let mut versions = cache.subscribe();
     while !workers.0.iter().all(|worker| cache.current().worker(worker.id()).is_some()) {
@@ -62,7 +71,7 @@ pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Res
     let psql = listeners::psql(clients.address());
     let serving = clients.serve(coordinator, stop.clone()).await?;
     listeners::say_ready(&format!("partita is ready: {psql}"));
-    let served = nodes::served(&stop, "the coordinator", serving).await;
+    let served = nodes::while_following(&cache, &stop, nodes::served(&stop, "the coordinator", serving)).await;
     workers.shut_down().await;
     service.shut_down();
     served

@@ -1,0 +1,95 @@
+//! Directories that earlier releases wrote (`tests/fixtures`) open whole.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use tests::client::Address;
+use tests::partita::{Cluster, Partita, command};
+use tests::process::{Process, Signal};
+
+fn fixtures() -> PathBuf {
+    tests::crate_directory().join("fixtures")
+}
+
+fn unpack(name: &str) -> tempfile::TempDir {
+    let directory = tempfile::Builder::new().prefix("partita-upgrade-").tempdir().unwrap();
+    let archive = fixtures().join(format!("format-1/{name}.tar.gz"));
+    assert!(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(directory.path()).status().unwrap().success());
+    directory
+}
+
+fn assert_checks(data: &Path) {
+    let output = command(&["check", "--data", data.to_str().unwrap()]).output().unwrap();
+    assert!(output.status.success(), "{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+}
+
+/// The server answers as the release did that wrote the directory.
+fn assert_answers(address: &Address, log: impl Fn() -> String) {
+    let script = r#"psql -X -At -d "$0" -f - < "$1" 2>&1"#;
+    let output = Command::new("sh").args(["-c", script, &address.dsn()]).arg(fixtures().join("questions.sql")).output().unwrap();
+    let expected = std::fs::read_to_string(fixtures().join("format-1/answers.txt")).unwrap();
+    assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{}", log());
+}
+
+fn one_process_opens(name: &str) {
+    let directory = unpack(name);
+    assert_checks(&directory.path().join("data"));
+    Partita::start(directory.path(), 2).unwrap().stop();
+    assert_checks(&directory.path().join("data"));
+    let partita = Partita::start(directory.path(), 2).unwrap();
+    assert_answers(partita.address(), || partita.process.log_end());
+}
+
+fn a_cluster_opens(name: &str) {
+    let directory = unpack(name);
+    let parts = ["catalog", "worker-1", "worker-2"].map(|part| directory.path().join(part));
+    parts.iter().for_each(|part| assert_checks(part));
+    let cluster = Cluster::start(directory.path(), 2).unwrap();
+    assert_answers(cluster.address(), || cluster.log_end());
+    drop(cluster);
+    parts.iter().for_each(|part| assert_checks(part));
+}
+
+#[test]
+fn one_process_that_was_stopped() {
+    one_process_opens("start-stopped");
+}
+
+#[test]
+fn one_process_that_was_killed() {
+    one_process_opens("start-killed");
+}
+
+#[test]
+fn a_cluster_that_was_stopped() {
+    a_cluster_opens("cluster-stopped");
+}
+
+#[test]
+fn a_cluster_that_was_killed() {
+    a_cluster_opens("cluster-killed");
+}
+
+/// Each start is killed a little later than the one before, until one has got ready.
+#[test]
+fn the_migration_can_be_killed_again_and_again() {
+    let directory = unpack("start-killed");
+    let data = directory.path().join("data");
+    let mut life = Duration::from_millis(5);
+    loop {
+        let arguments = ["start", "--data", data.to_str().unwrap(), "--listen", "127.0.0.1:0"];
+        let mut process = Process::start(&mut command(&arguments), &directory.path().join("killed.log"));
+        std::thread::sleep(life);
+        assert!(process.is_running(), "{}", process.log_end());
+        process.stop(Signal::Kill);
+        if process.log_end().contains("is ready") {
+            break;
+        }
+        life = life.mul_f32(1.3);
+        assert!(life < Duration::from_secs(60), "{}", process.log_end());
+    }
+    let partita = Partita::start(directory.path(), 2).unwrap();
+    assert_answers(partita.address(), || partita.process.log_end());
+}
