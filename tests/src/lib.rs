@@ -28,6 +28,7 @@ pub mod process;
 pub mod sqlite_corpus;
 pub mod wait;
 
+use std::io::Write;
 use std::path::PathBuf;
 
 /// The directory of the test crate.
@@ -38,6 +39,15 @@ pub fn crate_directory() -> PathBuf {
 /// The directory of the workspace.
 pub fn workspace_directory() -> PathBuf {
     crate_directory().parent().unwrap().to_path_buf()
+}
+
+/// Says that a test, or a part of one, does not run on this machine. `tests/run` repeats it in its summary.
+pub fn skip(what_and_why: &str) {
+    eprintln!("skipped: {what_and_why}");
+    if let Some(path) = std::env::var_os("PARTITA_SKIPPED") {
+        let mut file = std::fs::OpenOptions::new().create(true).append(true).open(path).unwrap();
+        file.write_all(format!("{what_and_why}\n").as_bytes()).unwrap();
+    }
 }
 
 /// A number from the environment, or its default.

@@ -20,6 +20,9 @@ const TOLD_MAX: usize = 20;
 pub fn directory() -> Option<PathBuf> {
     let beside = || crate::crate_directory().join("../../shared/suites/sqllogictest");
     let directory = std::env::var_os(DIRECTORY_VARIABLE).map_or_else(beside, PathBuf::from);
+    if !directory.is_dir() {
+        crate::skip(&format!("SQLite's corpus: {DIRECTORY_VARIABLE} names no directory of its files"));
+    }
     directory.is_dir().then_some(directory)
 }
 

@@ -86,6 +86,9 @@ fn cache() -> PathBuf {
 
 fn scripts() -> Vec<PathBuf> {
     let has_node = cache().join("node/node_modules/typeorm").is_dir();
+    if !has_node {
+        tests::skip("the clients for Node.js: their packages are not installed, which takes npm");
+    }
     let entries = std::fs::read_dir(tests::crate_directory().join("clients")).unwrap();
     let mut scripts: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
     scripts.retain(|path| match path.extension().and_then(|e| e.to_str()) {
