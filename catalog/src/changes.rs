@@ -91,6 +91,23 @@ impl Change {
         !matches!(self, Self::PutWorker(_) | Self::PutCoordinator(_) | Self::OfTransaction(_, Step::Prepare { .. }))
     }
 
+    /// Whether it drops an object that can have an owner, privileges or a comment.
+    pub(crate) fn drops_owned_object(&self) -> bool {
+        matches!(
+            self,
+            Self::DropSchema(_)
+                | Self::DropTable(_)
+                | Self::DropIndex(_)
+                | Self::DropSequence(_)
+                | Self::DropView(_)
+                | Self::DropRoutine(_)
+                | Self::DropType(_)
+                | Self::DropCollation(_)
+                | Self::DropOperator(_)
+                | Self::DropDatabase(_)
+        )
+    }
+
     /// Whether it ends what [`Change::Prepare`] began.
     pub(crate) fn ends_preparation(&self) -> bool {
         matches!(self, Self::OfTransaction(_, Step::Finish | Step::Discard))

@@ -3,18 +3,19 @@
 //! Numbers are unique over all databases, so that workers, and changes of the catalog, need to know nothing of them. Names mean something within one
 //! database only: a session works with the part of the state that is its database's ([`CatalogState::of_database`]), in which there is nothing else.
 
-use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use common::ids::{Oid, RelationId, TransactionId};
+use common::ids::Oid;
 use serde::{Deserialize, Serialize};
 
 use crate::changes::Change;
+use crate::contents::Contents;
 use crate::error::CatalogError;
 use crate::objects::{Comment, Schema, Table};
 use crate::renumbering::Numbers;
 use crate::roles::RoleChange;
-use crate::state::{CatalogState, Contents, PUBLIC_SCHEMA, comment_key, drop_storage};
+use crate::state::{CatalogState, PUBLIC_SCHEMA, comment_key};
+use crate::terms::{CLUSTER, Term};
 
 /// The database that is there from the beginning, with PostgreSQL's oid; so are the next two.
 pub const POSTGRES: Oid = Oid(5);
@@ -87,15 +88,15 @@ pub(crate) fn add_first(contents: &mut Contents) {
         add_public(contents, Schema { oid, name: "public".to_owned(), owner: None, database });
     }
     for database in [postgres, template1, template0] {
-        contents.databases.insert(database.oid, Arc::new(database));
+        contents.databases.insert(database.oid, database);
     }
 }
 
 /// Adds a schema with the comment that a database's first one has.
 pub(crate) fn add_public(contents: &mut Contents, schema: Schema) {
     let comment = Comment { object: schema.oid, attnum: 0, text: PUBLIC_COMMENT.to_owned() };
-    contents.comments.insert(comment_key(schema.oid, 0), Arc::new(comment));
-    contents.schemas.insert(schema.oid, Arc::new(schema));
+    contents.comments.insert(comment_key(schema.oid, 0), comment);
+    contents.schemas.insert(schema.oid, schema);
 }
 
 impl CatalogState {
@@ -106,29 +107,12 @@ impl CatalogState {
 
     /// A database by name.
     pub fn database_named(&self, name: &str) -> Option<&Arc<Database>> {
-        self.databases().find(|database| database.name == name)
+        self.contents().databases.find(Term::name(CLUSTER, name)).find(|database| database.name == name)
     }
 
     /// All databases, by oid.
     pub fn databases(&self) -> impl Iterator<Item = &Arc<Database>> {
         self.contents().databases.values()
-    }
-
-    /// What the sessions of a database see: its own objects, without what open transactions have put into the catalog.
-    pub fn of_database(&self, database: Oid) -> Self {
-        let mut contents = self.contents().clone();
-        crate::shadow::hide(&mut contents);
-        Self::part(contents, database)
-    }
-
-    /// The same for the session of an open transaction, with its changes.
-    pub fn of_transaction(&self, transaction: TransactionId, changes: &[Change], database: Oid) -> Result<Self, CatalogError> {
-        Ok(Self::part(self.changed(transaction, changes)?, database))
-    }
-
-    fn part(mut contents: Contents, database: Oid) -> Self {
-        retain(&mut contents, |of| of == Some(database));
-        Self::from_part(contents, database)
     }
 
     /// What makes a new database with all that a template has, under numbers from `first` on. Rows are not copied, nor where sequences stand.
@@ -195,7 +179,8 @@ impl CatalogState {
         for rights in rights.values().filter(|rights| rights.object != template && own.knows(rights.object)) {
             changes.push(RoleChange::PutRights(own.renumbered(&**rights)?).into());
         }
-        let sequences = sequences.keys().filter(|oid| own.knows(**oid)).map(|oid| Ok((*oid, own.renumbered(oid)?)));
+        let sequences =
+            sequences.values().map(|sequence| &sequence.oid).filter(|oid| own.knows(**oid)).map(|oid| Ok((*oid, own.renumbered(oid)?)));
         let sequences = sequences.collect::<Result<_, CatalogError>>()?;
         Ok(DatabaseCopy { oid: database.oid, changes, tables, sequences, next: own.next() })
     }
@@ -215,65 +200,38 @@ pub struct DatabaseCopy {
     pub next: u64,
 }
 
-/// Keeps what is in databases for which `is_kept` holds. Key spaces go with their tables and indexes.
-///
-/// `None` is asked for the tables of a shadow whose schema only its transaction knows yet.
-fn retain(contents: &mut Contents, is_kept: impl Fn(Option<Oid>) -> bool) {
-    let databases: HashMap<Oid, Oid> = contents.schemas.values().map(|schema| (schema.oid, schema.database)).collect();
-    let is_in = |schema: Oid| is_kept(databases.get(&schema).copied());
-    contents.schemas.retain(|oid, _| is_in(*oid));
-    contents.tables.retain(|_, table| is_in(table.schema));
-    contents.indexes.retain(|_, index| is_in(index.schema));
-    contents.sequences.retain(|_, sequence| is_in(sequence.schema));
-    contents.views.retain(|_, view| is_in(view.schema));
-    contents.types.retain(|_, ty| is_in(ty.schema));
-    contents.collations.retain(|_, collation| is_in(collation.schema));
-    contents.routines.retain(|_, routine| is_in(routine.schema));
-    contents.operators.retain(|_, operator| is_in(operator.schema));
-    contents.casts.retain(|_, cast| is_kept(Some(cast.database)));
-    contents.statistics.retain(|_, statistics| is_in(statistics.schema));
-    contents.default_privileges.retain(|_, said| is_kept(Some(said.database)));
-    let storages = storages(contents);
-    contents.maps.retain(|relation, _| storages.contains(relation));
-}
-
-fn storages(contents: &Contents) -> HashSet<RelationId> {
-    let tables = contents.tables.values().map(|table| table.storage);
-    tables.chain(contents.indexes.values().map(|index| index.storage)).collect()
-}
-
-/// What comments may be on.
-fn objects(contents: &Contents) -> HashSet<Oid> {
-    let Contents { schemas, tables, indexes, sequences, views, types, routines, .. } = contents;
-    let relations = tables.keys().chain(indexes.keys()).chain(sequences.keys()).chain(views.keys());
-    relations.chain(schemas.keys()).chain(types.keys()).chain(routines.keys()).copied().collect()
-}
-
 pub(crate) fn put(next: &mut Contents, database: &Database) -> Result<(), CatalogError> {
-    if next.databases.values().any(|other| other.name == database.name && other.oid != database.oid) {
+    if next.databases.find(Term::name(CLUSTER, &database.name)).any(|other| other.name == database.name && other.oid != database.oid) {
         return Err(CatalogError::DuplicateDatabase(database.name.clone()));
     }
-    next.databases.insert(database.oid, Arc::new(database.clone()));
+    next.databases.insert(database.oid, database.clone());
     Ok(())
 }
 
 /// Takes a database away with all that is in it.
 pub(crate) fn drop(next: &mut Contents, database: Oid) -> Result<(), CatalogError> {
     next.databases.remove(&database).ok_or(CatalogError::MissingObject(database))?;
-    let before = next.clone();
-    retain(next, |of| of != Some(database));
-    let kept = storages(next);
-    for relation in storages(&before).into_iter().filter(|relation| !kept.contains(relation)) {
-        if let Some(map) = before.maps.get(&relation) {
-            next.maps.insert(relation, Arc::clone(map));
+    let mut gone = vec![database];
+    for schema in next.schemas.remove_all(Term::within(database)) {
+        let term = Term::within(schema.oid);
+        let tables = next.tables.remove_all(term).into_iter().map(|table| (table.oid, table.storage));
+        for (oid, storage) in tables.chain(next.indexes.remove_all(term).into_iter().map(|index| (index.oid, index.storage))) {
+            next.drop_storage(storage);
+            gone.push(oid);
         }
-        drop_storage(next, relation);
+        macro_rules! remove {
+            ($($field:ident),*) => { $(gone.extend(next.$field.remove_all(term).iter().map(|object| object.oid));)* };
+        }
+        remove!(sequences, views, types, collations, routines, operators, statistics);
+        gone.push(schema.oid);
     }
-    let kept = objects(next);
-    let gone: HashSet<Oid> = objects(&before).into_iter().filter(|object| !kept.contains(object)).collect();
-    next.comments.retain(|_, comment| !gone.contains(&comment.object));
-    next.rights.retain(|_, rights| rights.object != database && !gone.contains(&rights.object));
-    next.policies.retain(|_, policy| !gone.contains(&policy.table));
+    next.casts.remove_all(Term::within(database));
+    next.default_privileges.remove_all(Term::within(database));
+    for oid in gone {
+        next.comments.remove_all(Term::within(oid));
+        next.policies.remove_all(Term::table(oid));
+        next.rights.remove(&oid);
+    }
     Ok(())
 }
 

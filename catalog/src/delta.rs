@@ -3,18 +3,20 @@
 //! Each object is one entry. Its key is its kind and its id, as in `table/16384`; its value is MessagePack with named fields. Values with
 //! positional fields (format 1) are read too. A snapshot is the delta from nothing.
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use common::ids::{CatalogVersion, Oid, RelationId, Timestamp, TransactionId, WorkerId};
+use imbl::ordmap::DiffItem;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::databases;
+use crate::collection::{Collection, Difference, Key};
+use crate::contents::Contents;
 use crate::error::CatalogError;
-use crate::state::{CatalogState, Contents, Dropped};
+use crate::state::{CatalogState, Dropped};
+use crate::terms::Indexed;
+use crate::{databases, shadow};
 
 /// What leads from one state to another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -53,12 +55,13 @@ impl CatalogState {
         if contents.databases.is_empty() {
             databases::add_first(&mut contents);
         }
+        shadow::mark_listed(&mut contents);
         Ok(Self::from_contents(contents))
     }
 
     /// The state that a delta leads to; an error unless it starts from this version.
     pub fn with_delta(&self, delta: &Delta) -> Result<Self, CatalogError> {
-        applied(self.contents(), delta).map(Self::from_contents)
+        applied(self.contents(), delta).map(|contents| self.successor(contents))
     }
 }
 
@@ -73,6 +76,11 @@ macro_rules! kinds {
             out
         }
 
+        /// Whether any object differs; versions and dropped key spaces do not count.
+        pub(crate) fn objects_differ(from: &Contents, to: &Contents) -> bool {
+            $(to.$field.differs_from(&from.$field))||*
+        }
+
         fn apply_entry(contents: &mut Contents, entry: &Entry) -> Result<(), String> {
             match entry.key.split_once('/') {
                 $(Some(($kind, id)) => read(&mut contents.$field, id, entry.value.as_deref()),)*
@@ -84,7 +92,8 @@ macro_rules! kinds {
 }
 
 kinds! {
-    "schema" schemas, "table" tables, "index" indexes, "map" maps, "worker" workers, "shadow" shadows, "sequence" sequences, "view" views,
+    "schema" schemas, "table" tables, "index" indexes, "map" maps, "worker" workers, "shadow" shadows, "pending" pending,
+    "pending_table" pending_tables, "sequence" sequences, "view" views,
     "comment" comments, "type" types, "collation" collations, "routine" routines, "operator" operators, "cast" casts, "database" databases,
     "role" roles, "rights" rights, "login_settings" login_settings, "default_privileges" default_privileges, "policy" policies,
     "statistics" statistics, "coordinator" coordinators
@@ -106,7 +115,7 @@ fn applied(old: &Contents, delta: &Delta) -> Result<Contents, CatalogError> {
 }
 
 /// The id in an entry's key.
-trait Id: Ord + Clone + Display {
+trait Id: Key + Display {
     fn parse(text: &str) -> Option<Self>;
 }
 
@@ -128,24 +137,26 @@ impl Id for String {
     }
 }
 
-fn write<K: Id, T: Serialize>(kind: &str, from: &BTreeMap<K, Arc<T>>, to: &BTreeMap<K, Arc<T>>, out: &mut Vec<Entry>) {
-    for (id, new) in to.iter().filter(|(id, new)| from.get(id).is_none_or(|old| !Arc::ptr_eq(old, new))) {
-        let value = Some(pack(new));
+fn write<K: Id, T: Serialize>(kind: &str, from: &Collection<K, T>, to: &Collection<K, T>, out: &mut Vec<Entry>) {
+    for Difference { key, old, new } in to.differences(from) {
+        let value = new.map(pack);
         // The bytes are compared because two versions of a user-defined type are equal as values.
-        if from.get(id).map(pack) != value {
-            out.push(Entry { key: format!("{kind}/{id}"), value });
+        if old.map(pack) != value {
+            out.push(Entry { key: format!("{kind}/{key}"), value });
         }
     }
-    out.extend(from.keys().filter(|id| !to.contains_key(id)).map(|id| Entry { key: format!("{kind}/{id}"), value: None }));
 }
 
 fn write_dropped(from: &Contents, to: &Contents, out: &mut Vec<Entry>) {
-    let changed = to.dropped.iter().filter(|(id, new)| from.dropped.get(id) != Some(new));
-    out.extend(changed.map(|(id, new)| Entry { key: format!("dropped/{id}"), value: Some(pack(&(id, new))) }));
-    out.extend(from.dropped.keys().filter(|id| !to.dropped.contains_key(id)).map(|id| Entry { key: format!("dropped/{id}"), value: None }));
+    out.extend(from.dropped.diff(&to.dropped).map(|item| match item {
+        DiffItem::Add(id, new) | DiffItem::Update { new: (id, new), .. } => {
+            Entry { key: format!("dropped/{id}"), value: Some(pack(&(id, new))) }
+        }
+        DiffItem::Remove(id, _) => Entry { key: format!("dropped/{id}"), value: None },
+    }));
 }
 
-fn read<K: Id, T: DeserializeOwned>(objects: &mut BTreeMap<K, Arc<T>>, id: &str, value: Option<&[u8]>) -> Result<(), String> {
+fn read<K: Id, T: DeserializeOwned + Indexed>(objects: &mut Collection<K, T>, id: &str, value: Option<&[u8]>) -> Result<(), String> {
     match value {
         Some(value) => objects.insert(parse(id)?, unpack(value)?),
         None => objects.remove(&parse::<K>(id)?),

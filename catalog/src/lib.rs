@@ -11,18 +11,26 @@
 //! - [`client`]: [`client::CatalogCache`], the newest state at any other node.
 //! - [`roles`], [`privileges`]: roles, owners, and who may use what; [`policies`]: which rows.
 //! - [`sequences`]: the values of sequences.
-//! - [`shadow`]: schema changes of transactions that have not committed.
+//! - [`shadow`], [`transaction_state`]: schema changes of transactions that have not committed.
+//! - [`dependencies`]: what a bound statement depends on.
 //! - [`databases`]: each with schemas of its own.
 //! - [`temporary`]: objects that belong to one session.
 //! - [`placement`]: partition maps for new relations.
 //!
 //! Invariant: a state never changes; a change makes a new one with the next version. Readers hold a snapshot by `Arc` and take no lock.
+//! States share what they have in common, and no step from one to the next scans the objects that it leaves alone.
 
+mod apply;
 pub mod changes;
 pub mod client;
+mod collection;
+mod contents;
 pub mod databases;
 pub mod delta;
+pub mod dependencies;
+mod derived;
 pub mod error;
+mod lookups;
 pub mod objects;
 pub mod operators;
 pub mod oracle;
@@ -30,6 +38,7 @@ pub mod partitions;
 pub mod placement;
 pub mod policies;
 pub mod privileges;
+mod projection;
 mod renumbering;
 pub mod roles;
 pub mod routines;
@@ -41,4 +50,6 @@ pub mod state;
 pub mod statistics;
 pub mod store;
 pub mod temporary;
+mod terms;
+pub mod transaction_state;
 pub mod triggers;

@@ -1,7 +1,7 @@
 //! Partition maps for new relations.
 
 use bytes::Bytes;
-use common::ids::{Epoch, GroupId, PartitionId, RelationId, Timestamp, WorkerId};
+use common::ids::{Epoch, GroupId, PartitionId, RelationId, Timestamp};
 
 use crate::error::CatalogError;
 use crate::objects::{Partition, PartitionMap};
@@ -17,8 +17,7 @@ pub fn place(state: &CatalogState, relation: RelationId, lowers: &[Bytes], first
     if workers.is_empty() {
         return Err(CatalogError::NoWorkers);
     }
-    let held = |id: WorkerId| state.partition_maps().flat_map(|m| &m.partitions).filter(|p| p.worker == id).count();
-    let mut loads: Vec<usize> = workers.iter().map(|w| held(w.id)).collect();
+    let mut loads: Vec<usize> = workers.iter().map(|w| state.partitions_on(w.id)).collect();
     let owners = partition::balance::place(lowers.len(), &loads);
     let partitions = lowers.iter().zip(owners).zip(first_id..).map(|((lower, owner), id)| {
         let worker = workers[owner];

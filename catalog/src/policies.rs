@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::objects::ViewQuery;
 use crate::state::CatalogState;
+use crate::terms::Term;
 
 /// A policy of a table. It counts only while the table's row security is on ([`crate::roles::Rights::row_security`]).
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -37,7 +38,7 @@ pub struct RowSecurity {
 impl CatalogState {
     /// The policies of a table, by name.
     pub fn policies_of(&self, table: Oid) -> Vec<&Arc<Policy>> {
-        let mut found: Vec<&Arc<Policy>> = self.policies().filter(|policy| policy.table == table).collect();
+        let mut found: Vec<&Arc<Policy>> = self.contents().policies.find(Term::table(table)).collect();
         found.sort_by(|a, b| a.name.cmp(&b.name));
         found
     }

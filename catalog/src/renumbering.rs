@@ -76,38 +76,53 @@ impl Numbers {
         given.next - 1
     }
 
-    fn text(&self, text: &str) -> String {
-        let mut out = String::with_capacity(text.len());
-        let mut rest = text;
-        while let Some(at) = rest.find(['\u{1}', '\'']) {
-            let (before, from) = rest.split_at(at + 1);
-            out.push_str(before);
-            let digits = from.bytes().take_while(u8::is_ascii_digit).count();
-            let (number, behind) = from.split_at(digits);
-            let is_number = before.ends_with('\u{1}') || behind.starts_with("'::regclass");
-            rest = match number.parse() {
-                Ok(number) if is_number => {
-                    out.push_str(&self.renumber(number).to_string());
-                    behind
-                }
-                _ => from,
-            };
-        }
-        out.push_str(rest);
-        out
-    }
-
     /// A value with new numbers.
     pub(crate) fn renumbered<T: Serialize + DeserializeOwned>(&self, value: &T) -> Result<T, CatalogError> {
-        let bytes = rmp_serde::to_vec(&Part { value, numbers: self }).expect("plain data always serialises");
+        let bytes = rmp_serde::to_vec(&Part { value, numbers: &|old| self.renumber(old) }).expect("plain data always serialises");
         Ok(rmp_serde::from_slice(&bytes)?)
     }
+}
+
+/// The numbers of the user-defined objects that a value names, as often as it names them.
+pub(crate) fn mentioned(value: &impl Serialize) -> Vec<Oid> {
+    let found = RefCell::new(Vec::new());
+    let note = |number: u64| {
+        found.borrow_mut().extend(u32::try_from(number).ok().map(Oid).filter(|oid| *oid >= FIRST_USER_OID));
+        number
+    };
+    rmp_serde::encode::write(&mut std::io::sink(), &Part { value, numbers: &note }).expect("plain data always serialises");
+    found.into_inner()
+}
+
+/// What becomes of each number.
+type Mapping<'a> = &'a dyn Fn(u64) -> u64;
+
+/// A text with new numbers.
+fn mapped_text(text: &str, numbers: Mapping<'_>) -> String {
+    let mut out = String::with_capacity(text.len());
+    let mut rest = text;
+    while let Some(at) = rest.find(['\u{1}', '\'']) {
+        let (before, from) = rest.split_at(at + 1);
+        out.push_str(before);
+        let digits = from.bytes().take_while(u8::is_ascii_digit).count();
+        let (number, behind) = from.split_at(digits);
+        let is_number = before.ends_with('\u{1}') || behind.starts_with("'::regclass");
+        rest = match number.parse() {
+            Ok(number) if is_number => {
+                out.push_str(&numbers(number).to_string());
+                behind
+            }
+            _ => from,
+        };
+    }
+    out.push_str(rest);
+    out
 }
 
 /// A part of a value, written with new numbers.
 struct Part<'a, T: ?Sized> {
     value: &'a T,
-    numbers: &'a Numbers,
+    numbers: Mapping<'a>,
 }
 
 impl<T: Serialize + ?Sized> Serialize for Part<'_, T> {
@@ -118,14 +133,14 @@ impl<T: Serialize + ?Sized> Serialize for Part<'_, T> {
 
 struct Writer<'a, S> {
     inner: S,
-    numbers: &'a Numbers,
+    numbers: Mapping<'a>,
     /// What comes is the inside of one of [`NUMBERS`].
     is_number: bool,
 }
 
 struct Parts<'a, S> {
     inner: S,
-    numbers: &'a Numbers,
+    numbers: Mapping<'a>,
 }
 
 macro_rules! as_they_are {
@@ -175,15 +190,15 @@ impl<'a, S: Serializer> Serializer for Writer<'a, S> {
         if !self.is_number {
             return self.inner.serialize_u32(value);
         }
-        self.inner.serialize_u32(u32::try_from(self.numbers.renumber(u64::from(value))).map_err(serde::ser::Error::custom)?)
+        self.inner.serialize_u32(u32::try_from((self.numbers)(u64::from(value))).map_err(serde::ser::Error::custom)?)
     }
 
     fn serialize_u64(self, value: u64) -> Result<S::Ok, S::Error> {
-        self.inner.serialize_u64(if self.is_number { self.numbers.renumber(value) } else { value })
+        self.inner.serialize_u64(if self.is_number { (self.numbers)(value) } else { value })
     }
 
     fn serialize_str(self, value: &str) -> Result<S::Ok, S::Error> {
-        self.inner.serialize_str(&self.numbers.text(value))
+        self.inner.serialize_str(&mapped_text(value, self.numbers))
     }
 
     fn serialize_none(self) -> Result<S::Ok, S::Error> {

@@ -4,18 +4,19 @@
 //! [`BOOTSTRAP`] and has the privileges that its kind is born with. The roles that PostgreSQL is born with are there in every state, stored or not
 //! ([`complete`]).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::ids::Oid;
 use serde::{Deserialize, Serialize};
 
 use crate::changes::Change;
+use crate::contents::Contents;
 use crate::error::CatalogError;
 use crate::policies::{Policy, RowSecurity};
 use crate::privileges::{Acl, AclItem, Members, ObjectClass, Privileges};
-use crate::state::{CatalogState, Contents, PUBLIC_SCHEMA};
-use crate::statistics;
+use crate::state::{CatalogState, PUBLIC_SCHEMA};
+use crate::terms::{CLUSTER, Term};
 
 /// The superuser that is always there.
 pub const BOOTSTRAP: Oid = Oid(10);
@@ -203,54 +204,52 @@ pub(crate) fn complete(contents: &mut Contents) {
         valid_until: None,
         members: Vec::new(),
     };
-    contents.roles.entry(BOOTSTRAP).or_insert_with(|| Arc::new(role(BOOTSTRAP, "postgres", Attributes::ALL)));
-    for (oid, name) in PREDEFINED {
-        contents.roles.entry(Oid(oid)).or_insert_with(|| {
-            let mut role = role(Oid(oid), name, Attributes::PLAIN);
-            if OF_MONITOR.contains(&oid) {
-                role.members.push(Member { role: Oid(PREDEFINED[0].0), grantor: BOOTSTRAP, admin: false });
-            }
-            Arc::new(role)
-        });
+    let predefined = PREDEFINED.into_iter().map(|(oid, name)| {
+        let monitor = OF_MONITOR.contains(&oid).then_some(Member { role: Oid(PREDEFINED[0].0), grantor: BOOTSTRAP, admin: false });
+        Role { members: monitor.into_iter().collect(), ..role(Oid(oid), name, Attributes::PLAIN) }
+    });
+    for role in predefined.chain([role(BOOTSTRAP, "postgres", Attributes::ALL)]) {
+        if !contents.roles.contains_key(&role.oid) {
+            contents.roles.insert(role.oid, role);
+        }
     }
 }
 
 pub(crate) fn apply(next: &mut Contents, change: &RoleChange) -> Result<(), CatalogError> {
     match change {
         RoleChange::Put(role) => {
-            if next.roles.values().any(|known| known.oid != role.oid && known.name == role.name) {
+            if next.roles.find(Term::name(CLUSTER, &role.name)).any(|known| known.oid != role.oid && known.name == role.name) {
                 return Err(CatalogError::DuplicateRole(role.name.clone()));
             }
-            let before = next.roles.insert(role.oid, Arc::new(role.clone()));
+            let before = next.roles.insert(role.oid, role.clone());
             // Databases know their owners by name.
             if let Some(before) = before.filter(|before| before.name != role.name) {
-                for database in next.databases.values_mut().filter(|database| database.owner == before.name) {
-                    Arc::make_mut(database).owner.clone_from(&role.name);
-                }
+                let owned: Vec<Oid> = next.databases.values().filter(|database| database.owner == before.name).map(|d| d.oid).collect();
+                owned.iter().for_each(|oid| next.databases.edit(oid, |database| database.owner.clone_from(&role.name)));
             }
         }
         RoleChange::Drop(oid) => drop_role(next, *oid)?,
         RoleChange::PutRights(rights) => {
             require_role(next, rights.owner)?;
-            next.rights.insert(rights.object, Arc::new(rights.clone()));
+            next.rights.insert(rights.object, rights.clone());
         }
         RoleChange::PutSettings(settings) => {
             let key = settings_key(settings.database, settings.role);
             if settings.values.is_empty() {
                 next.login_settings.remove(&key);
             } else {
-                next.login_settings.insert(key, Arc::new(settings.clone()));
+                next.login_settings.insert(key, settings.clone());
             }
         }
         RoleChange::PutDefaults(defaults) => {
             require_role(next, defaults.role)?;
-            next.default_privileges.insert(defaults.oid, Arc::new(defaults.clone()));
+            next.default_privileges.insert(defaults.oid, defaults.clone());
         }
         RoleChange::DropDefaults(oid) => {
             next.default_privileges.remove(oid);
         }
         RoleChange::PutPolicy(policy) => {
-            next.policies.insert(policy.oid, Arc::new(policy.clone()));
+            next.policies.insert(policy.oid, policy.clone());
         }
         RoleChange::DropPolicy(oid) => {
             next.policies.remove(oid);
@@ -266,47 +265,36 @@ fn require_role(next: &Contents, oid: Oid) -> Result<(), CatalogError> {
 /// Memberships and settings go with it.
 fn drop_role(next: &mut Contents, oid: Oid) -> Result<(), CatalogError> {
     next.roles.remove(&oid).ok_or(CatalogError::MissingObject(oid))?;
-    for role in next.roles.values_mut().filter(|role| role.members.iter().any(|member| member.role == oid)) {
-        Arc::make_mut(role).members.retain(|member| member.role != oid);
-    }
-    next.login_settings.retain(|_, settings| settings.role != oid);
+    let groups: Vec<Oid> = next.roles.keys_of(Term::member(oid)).copied().collect();
+    groups.iter().for_each(|group| next.roles.edit(group, |group| group.members.retain(|member| member.role != oid)));
+    next.login_settings.remove_all(Term::within(oid));
     Ok(())
 }
 
-/// Forgets the rights of objects that are gone.
-pub(crate) fn forget_dropped(next: &mut Contents, changes: &[Change]) {
-    let drops = |change: &Change| {
-        matches!(
-            change,
-            Change::DropSchema(_)
-                | Change::DropTable(_)
-                | Change::DropSequence(_)
-                | Change::DropView(_)
-                | Change::DropRoutine(_)
-                | Change::DropType(_)
-                | Change::DropCollation(_)
-                | Change::DropOperator(_)
-                | Change::DropDatabase(_)
-        )
-    };
-    if !next.statistics.is_empty()
-        && changes.iter().any(|change| matches!(change, Change::AlterTable(_) | Change::DropTable(_) | Change::DropDatabase(_)))
-    {
-        statistics::forget_dropped(next);
+/// Forgets the rights, comments, policies and default privileges of objects that have gone since `start`.
+pub(crate) fn forget_dropped(next: &mut Contents, start: &Contents) {
+    let mut changed: Vec<Oid> = Vec::new();
+    macro_rules! keys {
+        ($($field:ident),*) => { $(changed.extend(next.$field.changed_keys(&start.$field));)* };
     }
-    if !changes.iter().any(drops) {
-        return;
+    keys!(tables, indexes, sequences, views, schemas, routines, types, collations, operators, databases, rights);
+    // An object may have been created and dropped since.
+    changed.extend(next.policies.differences(&start.policies).filter_map(|policy| Some(policy.new?.table)));
+    changed.extend(next.default_privileges.differences(&start.default_privileges).filter_map(|defaults| Some(defaults.new?.schema)));
+    changed.retain(|oid| *oid != Oid(0) && !is_there(next, *oid));
+    for oid in changed {
+        next.policies.remove_all(Term::table(oid));
+        next.default_privileges.remove_all(Term::within(oid));
+        if oid >= FIRST_USER_OID {
+            next.rights.remove(&oid);
+            next.comments.remove_all(Term::within(oid));
+        }
     }
-    let tables = &next.tables;
-    next.policies.retain(|_, policy| tables.contains_key(&policy.table));
-    let gone: BTreeSet<Oid> = next.rights.keys().copied().filter(|oid| *oid >= FIRST_USER_OID && !is_there(next, *oid)).collect();
-    next.rights.retain(|oid, _| !gone.contains(oid));
-    let schemas = &next.schemas;
-    next.default_privileges.retain(|_, defaults| defaults.schema == Oid(0) || schemas.contains_key(&defaults.schema));
 }
 
 fn is_there(contents: &Contents, oid: Oid) -> bool {
     contents.tables.contains_key(&oid)
+        || contents.indexes.contains_key(&oid)
         || contents.sequences.contains_key(&oid)
         || contents.views.contains_key(&oid)
         || contents.schemas.contains_key(&oid)
@@ -329,7 +317,7 @@ impl CatalogState {
 
     /// A role by name.
     pub fn role_named(&self, name: &str) -> Option<&Arc<Role>> {
-        self.roles().find(|role| role.name == name)
+        self.contents().roles.find(Term::name(CLUSTER, name)).find(|role| role.name == name)
     }
 
     /// All roles, by oid.
@@ -352,7 +340,7 @@ impl CatalogState {
             if inheriting && self.role(own).is_some_and(|role| !role.attributes.inherit) {
                 continue;
             }
-            let groups = self.roles().filter(|role| role.members.iter().any(|member| member.role == own)).map(|role| role.oid);
+            let groups = self.contents().roles.keys_of(Term::member(own)).copied();
             let owned = Some(DATABASE_OWNER).filter(|_| self.database_owner() == own);
             for group in groups.chain(owned) {
                 if !found.contains(&group) {

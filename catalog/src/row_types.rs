@@ -1,6 +1,6 @@
 //! The row types of relations, and what becomes of tables, indexes and types when a type gets a new definition.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use common::composites::{Attribute, RowDefinition, RowType, row_type_oids};
 use common::ids::Oid;
@@ -10,31 +10,22 @@ use common::types::{Scalar, SqlType};
 use common::user_types::{RelationType, UserType, UserTypeKind};
 use types::quoting::quote_ident as quote;
 
+use crate::collection::Collection;
+use crate::contents::Contents;
 use crate::error::CatalogError;
 use crate::objects::{IndexScope, Table, View};
 use crate::routines::RoutineType;
-use crate::state::Contents;
+use crate::terms::Term;
 
-/// The row types of all tables and views: schema, name and oid of each.
-pub(crate) fn all(contents: &Contents) -> Vec<(String, String, Oid, RelationType)> {
-    let mut out = Vec::with_capacity(contents.tables.len() + contents.views.len());
-    for table in contents.tables.values() {
-        let Some(schema) = contents.schemas.get(&table.schema) else { continue };
-        let (table, name) = (Arc::clone(table), schema.name.clone());
-        out.push((schema.name.clone(), table.name.clone(), table.oid, {
-            let make: Box<dyn FnOnce() -> Arc<UserType> + Send> = Box::new(move || Arc::new(table_type(&table, &name)));
-            LazyLock::new(make)
-        }));
+/// The row type of a table or view, to be made when it is first asked for.
+pub(crate) fn of_relation(contents: &Contents, oid: Oid) -> Option<RelationType> {
+    if let Some(table) = contents.tables.get(&oid).cloned() {
+        let schema = Arc::clone(contents.schemas.get(&table.schema)?);
+        return Some(RelationType::new(schema.name.clone(), table.name.clone(), move || table_type(&table, &schema.name)));
     }
-    for view in contents.views.values() {
-        let Some(schema) = contents.schemas.get(&view.schema) else { continue };
-        let (view, name) = (Arc::clone(view), schema.name.clone());
-        out.push((schema.name.clone(), view.name.clone(), view.oid, {
-            let make: Box<dyn FnOnce() -> Arc<UserType> + Send> = Box::new(move || Arc::new(view_type(&view, &name)));
-            LazyLock::new(make)
-        }));
-    }
-    out
+    let view = Arc::clone(contents.views.get(&oid)?);
+    let schema = Arc::clone(contents.schemas.get(&view.schema)?);
+    Some(RelationType::new(schema.name.clone(), view.name.clone(), move || view_type(&view, &schema.name)))
 }
 
 /// The row type of a table.
@@ -76,6 +67,16 @@ enum Renewed {
 }
 
 impl Renewed {
+    /// The objects that may be of the type, or have a part of it.
+    fn candidates<T>(self, objects: &Collection<Oid, T>) -> Vec<(Oid, Arc<T>)> {
+        let oid = match self {
+            Self::Scalar(new) => new.oid(),
+            Self::Alias(new) => new.definition().oid,
+            Self::Ranges(new) => Scalar::Range(new).oid(),
+        };
+        objects.keys_of(Term::mentions(oid)).filter_map(|key| Some((*key, Arc::clone(objects.get(key)?)))).collect()
+    }
+
     fn is_of(self, ty: SqlType) -> bool {
         match self {
             _ if self.is_of_inner_arrays(ty) => true,
@@ -138,77 +139,76 @@ fn holds(ty: Scalar, part: Oid) -> bool {
 }
 
 fn renew_types(next: &mut Contents, new: Renewed, waiting: &mut Vec<Renewed>) {
-    for ty in next.types.values_mut() {
-        match &ty.kind {
-            UserTypeKind::Domain(domain) if new.is_of(domain.base) => {
-                if let UserTypeKind::Domain(domain) = &mut Arc::make_mut(ty).kind {
-                    new.give(&mut domain.base);
-                }
+    for (_, ty) in new.candidates(&next.types) {
+        let kind = match (&ty.kind, new) {
+            (UserTypeKind::Domain(domain), _) if new.is_of(domain.base) => {
+                let mut domain = domain.clone();
+                new.give(&mut domain.base);
+                UserTypeKind::Domain(domain)
             }
-            UserTypeKind::Composite(of) if of.definition().visible().any(|(_, a)| new.is_of(a.ty)) => {
+            (UserTypeKind::Composite(of), _) if of.definition().visible().any(|(_, a)| new.is_of(a.ty)) => {
                 let mut definition = of.definition().clone();
                 definition.attributes.iter_mut().for_each(|attribute| new.give(&mut attribute.ty));
                 let renewed = RowType::intern(definition);
-                Arc::make_mut(ty).kind = UserTypeKind::Composite(renewed);
                 waiting.push(Renewed::Scalar(Scalar::Row(renewed)));
+                UserTypeKind::Composite(renewed)
             }
-            UserTypeKind::Range(of) if new.is_of(of.definition().element) => {
+            (UserTypeKind::Range(of), _) if new.is_of(of.definition().element) => {
                 let mut definition = of.definition().clone();
                 new.give(&mut definition.element);
                 waiting.push(Renewed::Ranges(RangeKind::Made(RangeType::intern(definition))));
+                continue;
             }
-            UserTypeKind::Range(_) | UserTypeKind::Multirange(_) if new.is_of(ty.value_type()) => {
-                if let (UserTypeKind::Range(of) | UserTypeKind::Multirange(of), Renewed::Ranges(RangeKind::Made(new))) =
-                    (&mut Arc::make_mut(ty).kind, new)
-                {
-                    *of = new;
-                }
+            (UserTypeKind::Range(_), Renewed::Ranges(RangeKind::Made(of))) if new.is_of(ty.value_type()) => UserTypeKind::Range(of),
+            (UserTypeKind::Multirange(_), Renewed::Ranges(RangeKind::Made(of))) if new.is_of(ty.value_type()) => {
+                UserTypeKind::Multirange(of)
             }
-            _ => {}
-        }
+            _ => continue,
+        };
+        next.types.edit(&ty.oid, |ty| ty.kind = kind);
     }
 }
 
 fn renew_tables(next: &mut Contents, new: Renewed, waiting: &mut Vec<Renewed>) {
-    let mut changed = Vec::new();
-    for table in next.tables.values_mut() {
-        if table.columns.iter().any(|c| !c.dropped && new.is_of(c.ty)) {
-            let table = Arc::make_mut(table);
+    for (_, table) in new.candidates(&next.tables) {
+        if !table.columns.iter().any(|c| !c.dropped && new.is_of(c.ty)) {
+            continue;
+        }
+        next.tables.edit(&table.oid, |table| {
             table.columns.iter_mut().for_each(|column| new.give(&mut column.ty));
             table.partitioning.key.columns.iter_mut().for_each(|column| new.give(&mut column.ty));
-            changed.push(table.oid);
-        }
-    }
-    for oid in changed {
-        let ty = next.tables.get(&oid).and_then(|table| of_table(next, table)).and_then(|ty| ty.rows());
-        waiting.extend(ty.map(|ty| Renewed::Scalar(Scalar::Row(ty))));
+        });
+        let used = next.tables.get(&table.oid).filter(|table| next.uses_row_type(table.oid));
+        waiting.extend(used.and_then(|table| of_table(next, table)?.rows()).map(|ty| Renewed::Scalar(Scalar::Row(ty))));
     }
 }
 
 fn renew_indexes(next: &mut Contents, new: Renewed) {
-    for index in next.indexes.values_mut() {
+    for (oid, index) in new.candidates(&next.indexes) {
         if !index.key.columns.iter().any(|c| new.is_of(c.ty)) {
             continue;
         }
-        let index = Arc::make_mut(index);
-        index.key.columns.iter_mut().for_each(|column| new.give(&mut column.ty));
-        if let IndexScope::Global { partitioning, .. } = &mut index.scope {
-            partitioning.key.columns.iter_mut().for_each(|column| new.give(&mut column.ty));
-        }
+        next.indexes.edit(&oid, |index| {
+            index.key.columns.iter_mut().for_each(|column| new.give(&mut column.ty));
+            if let IndexScope::Global { partitioning, .. } = &mut index.scope {
+                partitioning.key.columns.iter_mut().for_each(|column| new.give(&mut column.ty));
+            }
+        });
     }
 }
 
 fn renew_routines(next: &mut Contents, new: Renewed) {
     let is_of = |ty: &RoutineType| matches!(ty, RoutineType::Value(ty) if new.is_of(*ty));
-    for routine in next.routines.values_mut() {
+    for (oid, routine) in new.candidates(&next.routines) {
         if !is_of(&routine.result) && !routine.arguments.iter().any(|argument| is_of(&argument.ty)) {
             continue;
         }
-        let routine = Arc::make_mut(routine);
-        for ty in routine.arguments.iter_mut().map(|argument| &mut argument.ty).chain([&mut routine.result]) {
-            if let RoutineType::Value(ty) = ty {
-                new.give(ty);
+        next.routines.edit(&oid, |routine| {
+            for ty in routine.arguments.iter_mut().map(|argument| &mut argument.ty).chain([&mut routine.result]) {
+                if let RoutineType::Value(ty) = ty {
+                    new.give(ty);
+                }
             }
-        }
+        });
     }
 }

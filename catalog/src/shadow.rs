@@ -1,9 +1,9 @@
 //! Schema changes of transactions that have not committed.
 //!
-//! A transaction's changes are kept by its session, which sees the catalog with them ([`CatalogState::with_changes`]). Only what workers must know to
+//! A transaction's changes are kept by its session, which sees the catalog with them ([`crate::transaction_state`]). Only what workers must know to
 //! read and write for it, the key spaces of new tables and indexes, is put into the catalog before the commit, as the transaction's *shadow*: under names
 //! that nobody can write, and left out of what other sessions see ([`CatalogState::public`]). An index over a table that everybody uses is part of the
-//! shadow too; others maintain it, as any index that is being built. A table whose rows the transaction has written anew elsewhere has a stand-in there:
+//! shadow too; the table is locked against other writers, so only the transaction maintains it. A table whose rows the transaction has written anew elsewhere has a stand-in there:
 //! its number, and those that its indexes are kept under, are those of the new key spaces.
 //!
 //! The commit takes the shadow away and makes the changes, in one step ([`Step::Publish`]). When the transaction has written rows as well, that step
@@ -18,12 +18,18 @@ use std::sync::Arc;
 use common::ids::{Oid, RelationId, TransactionId, WorkerId};
 use serde::{Deserialize, Serialize};
 
+use crate::apply::apply_all;
 use crate::changes::Change;
+use crate::contents::Contents;
 use crate::error::CatalogError;
-use crate::objects::{Index, PartitionMap, Table};
-use crate::state::{CatalogState, Contents, apply_all};
+use crate::objects::{Column, Index, PartitionMap, Table};
+use crate::state::CatalogState;
+use crate::terms::Term;
 
-/// What a transaction has in the catalog before its commit.
+/// What a transaction has in the catalog before its commit, or adds to that in one step.
+///
+/// A state keeps the tables, indexes and maps among all others, and marks their key spaces as [`PendingStorage`]. The lists of the shadow that it
+/// keeps are empty, so a step costs the same however many came before it.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Shadow {
     /// The coordinator's name.
@@ -35,9 +41,44 @@ pub struct Shadow {
     /// The key spaces that the prepared changes replace, or give other epochs.
     #[serde(default)]
     pub held: BTreeSet<RelationId>,
-    /// Key spaces that the transaction has made and left again. They stay until its end, because ROLLBACK TO may bring them back.
+    /// Key spaces whose objects the step withdraws. Their rows stay until the transaction ends, because ROLLBACK TO may bring them back.
     #[serde(default)]
     pub left: BTreeSet<RelationId>,
+    /// In place of what was said of the same tables before.
+    #[serde(default)]
+    pub altered: Vec<PendingTable>,
+}
+
+/// What a transaction's own writes must take into account of a table that everybody uses.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct PendingTable {
+    pub transaction: TransactionId,
+    pub table: Oid,
+    /// The columns as the transaction has them, if it has added both columns and indexes.
+    pub columns: Option<Vec<Column>>,
+    /// Indexes that the transaction has dropped, or rebuilt in another key space: its writes no longer maintain them.
+    pub retired: BTreeSet<Oid>,
+}
+
+impl PendingTable {
+    /// One that says that nothing has changed.
+    pub(crate) fn unchanged(transaction: TransactionId, table: Oid) -> Self {
+        Self { transaction, table, columns: None, retired: BTreeSet::new() }
+    }
+
+    pub(crate) fn is_unchanged(&self) -> bool {
+        self.columns.is_none() && self.retired.is_empty()
+    }
+
+    fn key(&self) -> String {
+        format!("{}.{}", self.table, self.transaction)
+    }
+}
+
+/// A key space that an open transaction has created.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct PendingStorage {
+    pub(crate) transaction: TransactionId,
 }
 
 /// Changes that take effect when the transaction's rows are committed.
@@ -51,7 +92,7 @@ pub struct Prepared {
 /// A step of a transaction that changes the schema.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Step {
-    /// What workers must know, in place of what they knew before.
+    /// What workers must know from now on, in place of what they knew of the same key spaces.
     Shadow(Shadow),
     /// Changes that follow when the transaction's rows are committed; they can be made, and no other schema change comes between.
     Prepare {
@@ -73,6 +114,16 @@ impl CatalogState {
         self.contents().shadows.iter().map(|(id, shadow)| (*id, shadow.as_ref()))
     }
 
+    /// What open transactions have changed of a table that everybody uses.
+    pub fn pending_tables(&self, table: Oid) -> impl Iterator<Item = &Arc<PendingTable>> {
+        self.contents().pending_tables.find(Term::table(table))
+    }
+
+    /// The open transaction that has created a key space.
+    pub fn creator_of(&self, storage: RelationId) -> Option<TransactionId> {
+        self.contents().pending.get(&storage).map(|pending| pending.transaction)
+    }
+
     /// Whether a schema change is about to be finished, so that no other may come between.
     pub(crate) fn is_preparing(&self) -> bool {
         self.shadows().any(|(_, shadow)| shadow.prepared.is_some())
@@ -80,74 +131,13 @@ impl CatalogState {
 
     /// Whether nobody may write to a key space until a schema change that concerns it is made or discarded.
     pub fn is_held(&self, relation: RelationId) -> bool {
-        self.shadows().any(|(_, shadow)| shadow.held.contains(&relation))
+        !self.contents().shadows.is_empty() && self.shadows().any(|(_, shadow)| shadow.held.contains(&relation))
     }
+}
 
-    /// What everybody sees: the same without shadows, but for the indexes that writers must maintain.
-    pub fn public(self: &Arc<Self>) -> Arc<Self> {
-        if self.contents().shadows.is_empty() {
-            return Arc::clone(self);
-        }
-        let mut contents = self.contents().clone();
-        hide(&mut contents);
-        Arc::new(Self::from_contents(contents))
-    }
-
-    /// The same version without one transaction's shadow and with its changes in place of it.
-    pub fn with_changes(&self, transaction: TransactionId, changes: &[Change]) -> Result<Self, CatalogError> {
-        self.changed(transaction, changes).map(Self::from_contents)
-    }
-
-    pub(crate) fn changed(&self, transaction: TransactionId, changes: &[Change]) -> Result<Contents, CatalogError> {
-        let mut contents = self.contents().clone();
-        for (id, shadow) in std::mem::take(&mut contents.shadows) {
-            let is_seen = |index: &&Index| id == transaction || shadow.tables.iter().any(|table| table.oid == index.table);
-            let hidden = Shadow { indexes: shadow.indexes.iter().filter(is_seen).cloned().collect(), ..Shadow::clone(&shadow) };
-            remove(&mut contents, &hidden);
-        }
-        // Epochs rise at the commit; until then the owners know the old ones.
-        let seen: Vec<Change> = changes.iter().filter(|change| !matches!(change, Change::RaiseEpochs(_))).cloned().collect();
-        apply_all(&mut contents, &seen)?;
-        Ok(contents)
-    }
-
-    /// What the workers must know of a state that [`Self::with_changes`] made from this one.
-    pub fn shadow_of(&self, changed: &Self, node: &str) -> Shadow {
-        let (old, new) = (self.contents(), changed.contents());
-        let hidden = |id: u32, name: &str| format!("\u{1}{id} {name}");
-        let mut shadow = Shadow { node: node.to_owned(), ..Shadow::default() };
-        for table in new.tables.values() {
-            let own = |oid| Table { oid, name: hidden(oid.0, &table.name), ..Table::clone(table) };
-            match old.tables.get(&table.oid) {
-                None => shadow.tables.push(own(table.oid)),
-                Some(before) if before.storage != table.storage => {
-                    let stand_in = stand_in(table);
-                    shadow.tables.push(Table { indexes: Vec::new(), ..own(stand_in) });
-                    let indexes = changed.indexes_of(table).map(|index| Index::clone(index));
-                    shadow.indexes.extend(indexes.map(|index| Index {
-                        table: stand_in,
-                        name: hidden(index.storage.0, &index.name),
-                        ..index
-                    }));
-                }
-                Some(_) => {}
-            }
-        }
-        let is_listed = |index: &Index| shadow.indexes.iter().any(|listed| listed.oid == index.oid);
-        let made = new.indexes.values().filter(|index| !old.indexes.contains_key(&index.oid) && !is_listed(index));
-        let made: Vec<Index> = made
-            .map(|index| {
-                // Others maintain one of a table that they know, and do not read it.
-                let is_shared = old.tables.contains_key(&index.table);
-                let state = if is_shared { crate::objects::IndexState::Building } else { index.state };
-                Index { name: hidden(index.oid.0, &index.name), state, ..Index::clone(index) }
-            })
-            .collect();
-        shadow.indexes.extend(made);
-        let maps = new.maps.values().filter(|map| !old.maps.contains_key(&map.relation));
-        shadow.maps = maps.map(|map| PartitionMap::clone(map)).collect();
-        shadow
-    }
+/// The name of an object in a shadow.
+pub(crate) fn hidden_name(id: u32, name: &str) -> String {
+    format!("\u{1}{id} {name}")
 }
 
 /// The name that an object has for its transaction, and will have for all: whoever runs into it may hear of it before it is published.
@@ -156,60 +146,53 @@ pub fn own_name(name: &str) -> &str {
 }
 
 /// The number of a table's stand-in. Objects and key spaces have their numbers from one row.
-fn stand_in(table: &Table) -> Oid {
+pub(crate) fn stand_in(table: &Table) -> Oid {
     Oid(table.storage.0)
 }
 
 impl Shadow {
-    /// Whether there is nothing that a worker would have to know.
-    pub fn is_empty(&self) -> bool {
-        self.tables.is_empty() && self.indexes.is_empty() && self.maps.is_empty()
-    }
-
-    fn storages(&self) -> BTreeSet<RelationId> {
+    pub(crate) fn storages(&self) -> BTreeSet<RelationId> {
         let tables = self.tables.iter().map(|table| table.storage);
         let indexes = self.indexes.iter().map(|index| index.storage);
         tables.chain(indexes).chain(self.maps.iter().map(|map| map.relation)).collect()
     }
-
-    /// All that the transaction has made.
-    fn all_storages(&self) -> BTreeSet<RelationId> {
-        self.storages().union(&self.left).copied().collect()
-    }
-
-    /// What an index is kept under: its own number, unless its table is a stand-in, beside which everybody else's index is.
-    fn place_of(&self, index: &Index) -> Oid {
-        let is_beside = self.tables.iter().any(|table| table.oid == index.table && table.oid == stand_in(table));
-        if is_beside { Oid(index.storage.0) } else { index.oid }
-    }
 }
 
-/// Takes all shadows out of a state, but for the indexes that everybody's writers must maintain.
-pub(crate) fn hide(contents: &mut Contents) {
-    for (_, shadow) in std::mem::take(&mut contents.shadows) {
-        let is_own = |index: &&Index| shadow.tables.iter().any(|table| table.oid == index.table);
-        let hidden = Shadow { indexes: shadow.indexes.iter().filter(is_own).cloned().collect(), ..Shadow::clone(&shadow) };
-        remove(contents, &hidden);
-    }
+/// The key spaces that a transaction has created, whether they are still in use or not.
+pub(crate) fn storages_of(contents: &Contents, transaction: TransactionId) -> Vec<RelationId> {
+    contents.pending.keys_of(Term::transaction(transaction)).copied().filter(|storage| is_own(contents, transaction, *storage)).collect()
 }
 
-/// Takes a shadow's objects out of a state; their key spaces stay on the workers.
-fn remove(contents: &mut Contents, shadow: &Shadow) {
-    for index in &shadow.indexes {
-        let place = shadow.place_of(index);
-        contents.indexes.remove(&place);
-        if let Some(table) = contents.tables.get_mut(&index.table) {
-            Arc::make_mut(table).indexes.retain(|oid| *oid != place);
+/// What the catalog has been told of a transaction's changes to existing tables.
+pub(crate) fn altered_by(contents: &Contents, transaction: TransactionId) -> Vec<Arc<PendingTable>> {
+    contents.pending_tables.find(Term::transaction(transaction)).filter(|table| table.transaction == transaction).cloned().collect()
+}
+
+fn is_own(contents: &Contents, transaction: TransactionId, storage: RelationId) -> bool {
+    contents.pending.get(&storage).is_some_and(|pending| pending.transaction == transaction)
+}
+
+/// Takes the table or index of a pending key space out of a state, with its map; the rows stay on the workers.
+fn withdraw(contents: &mut Contents, storage: RelationId) {
+    let term = Term::storage(storage);
+    let places: Vec<Oid> = contents.indexes.keys_of(term).copied().collect();
+    for place in places {
+        if let Some(index) = contents.indexes.remove(&place) {
+            contents.tables.edit(&index.table, |table| table.indexes.retain(|oid| *oid != place));
         }
     }
-    for table in &shadow.tables {
-        contents.tables.remove(&table.oid);
-    }
-    for map in &shadow.maps {
-        let is_shown = contents.indexes.values().any(|index| index.storage == map.relation);
-        if !is_shown {
-            contents.maps.remove(&map.relation);
+    contents.tables.remove_all(term);
+    contents.maps.remove(&storage);
+}
+
+/// Marks the key spaces of shadows that list their objects themselves, as those of format 1 do.
+pub(crate) fn mark_listed(contents: &mut Contents) {
+    for (transaction, shadow) in contents.shadows.clone().iter() {
+        for storage in shadow.storages().union(&shadow.left) {
+            contents.pending.insert(*storage, PendingStorage { transaction: *transaction });
         }
+        let Shadow { node, prepared, held, .. } = Shadow::clone(shadow);
+        contents.shadows.insert(*transaction, Shadow { node, prepared, held, ..Shadow::default() });
     }
 }
 
@@ -226,58 +209,78 @@ pub(crate) fn take_step(contents: &mut Contents, transaction: TransactionId, ste
     }
 }
 
-/// Puts a shadow in place of the transaction's former one.
+/// Adds to the transaction's shadow.
 fn put(contents: &mut Contents, transaction: TransactionId, shadow: &Shadow) -> Result<(), CatalogError> {
-    let mut shadow = shadow.clone();
-    if let Some(former) = contents.shadows.remove(&transaction) {
-        remove(contents, &former);
-        shadow.left = former.all_storages().difference(&shadow.storages()).copied().collect();
+    let storages = shadow.storages();
+    require_storages(contents, &storages)?;
+    for storage in storages.union(&shadow.left) {
+        if is_own(contents, transaction, *storage) {
+            withdraw(contents, *storage);
+        }
     }
-    require_storages(contents, &shadow.storages())?;
+    for storage in storages {
+        contents.pending.insert(storage, PendingStorage { transaction });
+    }
     for map in &shadow.maps {
-        contents.maps.insert(map.relation, Arc::new(map.clone()));
+        contents.maps.insert(map.relation, map.clone());
     }
     for table in &shadow.tables {
-        contents.tables.insert(table.oid, Arc::new(table.clone()));
+        contents.tables.insert(table.oid, table.clone());
     }
     for index in &shadow.indexes {
-        let table = contents.tables.get_mut(&index.table).ok_or(CatalogError::MissingObject(index.table))?;
-        let place = shadow.place_of(index);
+        let table = contents.tables.get(&index.table).ok_or(CatalogError::MissingObject(index.table))?;
+        // A rewritten or rebuilt index stands beside the one that everybody else uses.
+        let place = if contents.indexes.contains_key(&index.oid) { Oid(index.storage.0) } else { index.oid };
         if !table.indexes.contains(&place) {
-            Arc::make_mut(table).indexes.push(place);
+            contents.tables.edit(&index.table, |table| table.indexes.push(place));
         }
-        contents.indexes.insert(place, Arc::new(index.clone()));
+        contents.indexes.insert(place, index.clone());
     }
-    contents.shadows.insert(transaction, Arc::new(shadow));
+    for table in &shadow.altered {
+        if table.is_unchanged() {
+            contents.pending_tables.remove(&table.key());
+        } else {
+            contents.pending_tables.insert(table.key(), table.clone());
+        }
+    }
+    contents.shadows.insert(transaction, Shadow { node: shadow.node.clone(), ..Shadow::default() });
     Ok(())
 }
 
 /// Checks the changes and keeps them until the transaction's outcome is known.
 fn prepare(contents: &mut Contents, transaction: TransactionId, node: &str, prepared: &Prepared) -> Result<(), CatalogError> {
-    let mut shadow = contents.shadows.get(&transaction).map(|shadow| Shadow::clone(shadow)).unwrap_or_default();
     let mut tried = contents.clone();
     publish(&mut tried, transaction, &prepared.changes)?;
-    let is_own = |relation: &RelationId| shadow.maps.iter().any(|map| map.relation == *relation);
-    let concerned = contents.maps.iter().filter(|(relation, map)| !is_own(relation) && tried.maps.get(relation) != Some(map));
-    let held = concerned.map(|(relation, _)| *relation).collect();
-    shadow.held = held;
-    node.clone_into(&mut shadow.node);
-    shadow.prepared = Some(prepared.clone());
-    contents.shadows.insert(transaction, Arc::new(shadow));
+    let replaced = tried.maps.differences(&contents.maps).filter(|map| map.old.is_some() && map.old != map.new);
+    let held = replaced.map(|map| *map.key).filter(|storage| !is_own(contents, transaction, *storage)).collect();
+    contents.shadows.insert(transaction, Shadow { node: node.to_owned(), prepared: Some(prepared.clone()), held, ..Shadow::default() });
     Ok(())
 }
 
 /// The changes in place of the shadow.
 fn publish(contents: &mut Contents, transaction: TransactionId, changes: &[Change]) -> Result<(), CatalogError> {
-    let shadow = contents.shadows.remove(&transaction).map(|shadow| Shadow::clone(&shadow)).unwrap_or_default();
-    remove(contents, &shadow);
+    let storages = remove(contents, transaction);
+    let start = contents.clone();
     apply_all(contents, changes)?;
-    // What the changes made and dropped again.
-    let kept: BTreeSet<RelationId> =
-        contents.tables.values().map(|t| t.storage).chain(contents.indexes.values().map(|i| i.storage)).collect();
+    let kept = contents.changed_storages(&start).into_iter().filter(|storage| contents.table_of_storage(*storage).is_some()).collect();
     require_storages(contents, &kept)?;
-    drop_storages(contents, shadow.all_storages().difference(&kept));
+    // What the transaction created and dropped again.
+    storages.into_iter().filter(|storage| !kept.contains(storage)).for_each(|storage| contents.drop_storage(storage));
     Ok(())
+}
+
+/// Takes a shadow out of a state, and returns its key spaces.
+fn remove(contents: &mut Contents, transaction: TransactionId) -> Vec<RelationId> {
+    contents.shadows.remove(&transaction);
+    for table in altered_by(contents, transaction) {
+        contents.pending_tables.remove(&table.key());
+    }
+    let storages = storages_of(contents, transaction);
+    for storage in &storages {
+        withdraw(contents, *storage);
+        contents.pending.remove(storage);
+    }
+    storages
 }
 
 /// Takes away what the open transactions of a coordinator have here that is gone. Prepared ones have participants to ask.
@@ -301,14 +304,5 @@ fn finish(contents: &mut Contents, transaction: TransactionId) -> Result<(), Cat
 
 /// Takes a shadow away with all that was stored for it.
 fn discard(contents: &mut Contents, transaction: TransactionId) {
-    if let Some(shadow) = contents.shadows.remove(&transaction) {
-        remove(contents, &shadow);
-        drop_storages(contents, shadow.all_storages().iter());
-    }
-}
-
-fn drop_storages<'a>(contents: &mut Contents, storages: impl Iterator<Item = &'a RelationId>) {
-    for storage in storages {
-        crate::state::drop_storage(contents, *storage);
-    }
+    remove(contents, transaction).into_iter().for_each(|storage| contents.drop_storage(storage));
 }

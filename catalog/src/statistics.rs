@@ -6,8 +6,10 @@ use common::ids::Oid;
 use serde::{Deserialize, Serialize};
 
 use crate::changes::Change;
+use crate::contents::Contents;
 use crate::error::CatalogError;
-use crate::state::{CatalogState, Contents};
+use crate::state::CatalogState;
+use crate::terms::Term;
 
 /// Statistics of a table.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -34,7 +36,7 @@ impl CatalogState {
 pub(crate) fn apply(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
     match change {
         Change::PutStatistics(statistics) => {
-            next.statistics.insert(statistics.oid, Arc::new(statistics.clone()));
+            next.statistics.insert(statistics.oid, statistics.clone());
         }
         Change::DropStatistics(oid) => {
             next.statistics.remove(oid).ok_or(CatalogError::MissingObject(*oid))?;
@@ -44,14 +46,17 @@ pub(crate) fn apply(next: &mut Contents, change: &Change) -> Result<(), CatalogE
     Ok(())
 }
 
-/// Those of tables and columns that are gone go with them, and their comments.
-pub(crate) fn forget_dropped(next: &mut Contents) {
-    let tables = &next.tables;
-    let is_gone = |statistics: &Statistics| {
-        let table = tables.get(&statistics.table);
+/// Those of tables and columns that have gone since `start` go with them, and their comments.
+pub(crate) fn forget_dropped(next: &mut Contents, start: &Contents) {
+    let is_gone = |statistics: &&Arc<Statistics>| {
+        let table = next.tables.get(&statistics.table);
         !table.is_some_and(|table| statistics.columns.iter().all(|attnum| table.column(*attnum).is_some_and(|column| !column.dropped)))
     };
-    let gone: Vec<Oid> = next.statistics.values().filter(|statistics| is_gone(statistics)).map(|statistics| statistics.oid).collect();
-    next.statistics.retain(|oid, _| !gone.contains(oid));
-    next.comments.retain(|_, comment| !gone.contains(&comment.object));
+    let of_tables = next.tables.changed_keys(&start.tables).flat_map(|table| next.statistics.find(Term::table(*table)));
+    let added = next.statistics.differences(&start.statistics).filter_map(|changed| changed.new);
+    let gone: Vec<Oid> = of_tables.chain(added).filter(is_gone).map(|statistics| statistics.oid).collect();
+    for oid in gone {
+        next.statistics.remove(&oid);
+        next.comments.remove_all(Term::within(oid));
+    }
 }

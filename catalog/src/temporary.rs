@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::changes::Change;
 use crate::state::CatalogState;
+use crate::terms::Term;
 
 /// The session to which a schema belongs.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -28,16 +29,18 @@ pub enum OnCommit {
 impl CatalogState {
     /// Drops all that a temporary schema has. Nothing outside of it depends on these things.
     pub fn emptied(&self, schema: Oid) -> Vec<Change> {
-        let views = self.views().filter(|v| v.schema == schema).map(|v| Change::DropView(v.oid));
-        let tables = self.tables().filter(|t| t.schema == schema).map(|t| Change::DropTable(t.oid));
-        let sequences = self.sequences().filter(|s| s.schema == schema && s.owner.is_none()).map(|s| Change::DropSequence(s.oid));
-        let types = self.all_user_types().filter(|ty| ty.schema == schema).map(|ty| Change::DropType(ty.oid));
-        views.chain(tables).chain(sequences).chain(types).collect()
+        let routines = self.routines_in(schema).map(|routine| Change::DropRoutine(routine.oid));
+        let views = self.views_in(schema).map(|v| Change::DropView(v.oid));
+        let tables = self.tables_in(schema).map(|t| Change::DropTable(t.oid));
+        let sequences = self.sequences_in(schema).filter(|s| s.owner.is_none()).map(|s| Change::DropSequence(s.oid));
+        let types = self.types_in(schema).map(|ty| Change::DropType(ty.oid));
+        routines.chain(views).chain(tables).chain(sequences).chain(types).collect()
     }
 
     /// Drops the temporary schemas whose owners are not `alive`, and what they have.
     pub fn abandoned(&self, mut is_alive: impl FnMut(&SchemaOwner) -> bool) -> Vec<Change> {
-        let gone = self.schemas().filter(|schema| schema.owner.as_ref().is_some_and(|owner| !is_alive(owner)));
+        let gone =
+            self.contents().schemas.find(Term::TEMPORARY).filter(|schema| schema.owner.as_ref().is_some_and(|owner| !is_alive(owner)));
         gone.flat_map(|schema| self.emptied(schema.oid).into_iter().chain([Change::DropSchema(schema.oid)])).collect()
     }
 }

@@ -1,8 +1,11 @@
 //! The types and collations that users make, and how their names are found.
 
-use std::collections::HashMap;
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, LazyLock};
 
+use imbl::OrdMap;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::collations::Collation;
@@ -87,57 +90,168 @@ impl UserType {
 }
 
 /// The row type of a relation, made when it is first asked for.
-pub type RelationType = LazyLock<Arc<UserType>, Box<dyn FnOnce() -> Arc<UserType> + Send>>;
+pub struct RelationType(Named<LazyType>);
 
-/// The types of one catalog state by schema and name.
-#[derive(Default)]
+type LazyType = LazyLock<Arc<UserType>, Box<dyn FnOnce() -> Arc<UserType> + Send>>;
+
+impl RelationType {
+    /// That of the relation `schema`.`name`.
+    pub fn new(schema: String, name: String, make: impl FnOnce() -> UserType + Send + 'static) -> Self {
+        Self(Named { schema, name, value: LazyLock::new(Box::new(|| Arc::new(make()))) })
+    }
+}
+
+/// A question about relations that the binding of a statement has put to the catalog.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Lookup {
+    /// What has this name, if anything.
+    Name {
+        schema: String,
+        name: String,
+    },
+    Relation(Oid),
+    /// One that any relation may be part of the answer to.
+    AllRelations,
+}
+
+/// Collects lookups until it is closed.
+#[derive(Debug)]
+pub struct LookupLog(Mutex<Option<BTreeSet<Lookup>>>);
+
+impl Default for LookupLog {
+    fn default() -> Self {
+        Self(Mutex::new(Some(BTreeSet::new())))
+    }
+}
+
+impl LookupLog {
+    /// Adds a lookup.
+    pub fn add(&self, lookup: Lookup) {
+        if let Some(lookups) = &mut *self.0.lock() {
+            lookups.insert(lookup);
+        }
+    }
+
+    /// Adds the lookup of a name.
+    pub fn add_name(&self, schema: &str, name: &str) {
+        self.add(Lookup::Name { schema: schema.to_owned(), name: name.to_owned() });
+    }
+
+    /// Returns the lookups, and ignores later ones.
+    pub fn close(&self) -> BTreeSet<Lookup> {
+        self.0.lock().take().unwrap_or_default()
+    }
+}
+
+struct Named<T> {
+    schema: String,
+    name: String,
+    value: T,
+}
+
+/// Values by oid and by qualified name, in persistent maps.
+struct Directory<T> {
+    by_oid: OrdMap<Oid, Arc<Named<T>>>,
+    /// The hash of each name, with the oid.
+    names: OrdMap<(u64, Oid), ()>,
+}
+
+impl<T> Directory<T> {
+    fn set(&mut self, oid: Oid, new: Option<Named<T>>) {
+        if let Some(old) = self.by_oid.remove(&oid) {
+            self.names.remove(&(name_hash(&old.schema, &old.name), oid));
+        }
+        if let Some(new) = new {
+            self.names.insert((name_hash(&new.schema, &new.name), oid), ());
+            self.by_oid.insert(oid, Arc::new(new));
+        }
+    }
+
+    fn get(&self, oid: Oid) -> Option<&T> {
+        self.by_oid.get(&oid).map(|named| &named.value)
+    }
+
+    fn named(&self, schema: &str, name: &str) -> Option<&T> {
+        let hash = name_hash(schema, name);
+        let mut found = self.names.range((hash, Oid(0))..=(hash, Oid(u32::MAX))).filter_map(|((_, oid), ())| self.by_oid.get(oid));
+        found.find(|named| named.schema == schema && named.name == name).map(|named| &named.value)
+    }
+
+    fn name_of(&self, oid: Oid) -> Option<(&str, &str)> {
+        self.by_oid.get(&oid).map(|named| (named.schema.as_str(), named.name.as_str()))
+    }
+
+    fn values(&self) -> impl Iterator<Item = &T> {
+        self.by_oid.values().map(|named| &named.value)
+    }
+}
+
+impl<T> Default for Directory<T> {
+    fn default() -> Self {
+        Self { by_oid: OrdMap::new(), names: OrdMap::new() }
+    }
+}
+
+impl<T> Clone for Directory<T> {
+    fn clone(&self) -> Self {
+        Self { by_oid: self.by_oid.clone(), names: self.names.clone() }
+    }
+}
+
+fn name_hash(schema: &str, name: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (schema, name).hash(&mut hasher);
+    hasher.finish()
+}
+
+/// The types and collations of one catalog state, by oid and by schema and name. Copies share what they have in common.
+#[derive(Clone, Default)]
 pub struct UserTypes {
-    by_name: HashMap<(String, String), Arc<UserType>>,
-    by_oid: HashMap<Oid, Arc<UserType>>,
+    types: Directory<Arc<UserType>>,
+    /// The oid of each type by that of its arrays.
+    elements: OrdMap<Oid, Oid>,
     /// The relations' row types by the relations' oids.
-    of_relations: HashMap<Oid, RelationType>,
-    relations: HashMap<(String, String), Oid>,
-    collations: HashMap<(String, String), Collation>,
+    relations: Directory<LazyType>,
+    collations: Directory<Collation>,
+    log: Option<Arc<LookupLog>>,
 }
 
 impl std::fmt::Debug for UserTypes {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("UserTypes").field("by_oid", &self.by_oid).field("relations", &self.relations).finish()
+        f.debug_list().entries(self.types.values()).finish()
     }
 }
 
 impl UserTypes {
-    /// Of types, each with the name of its schema.
-    pub fn new(types: impl IntoIterator<Item = (String, Arc<UserType>)>) -> Self {
-        let mut out = Self::default();
-        for (schema, ty) in types {
-            out.by_oid.insert(ty.oid, Arc::clone(&ty));
-            out.by_name.insert((schema, ty.name.clone()), ty);
+    /// Adds, replaces or removes a type, which comes with the name of its schema.
+    pub fn set_type(&mut self, oid: Oid, new: Option<(&str, Arc<UserType>)>) {
+        if let Some(old) = self.types.get(oid) {
+            self.elements.remove(&old.array_oid);
         }
-        out
+        self.elements.extend(new.as_ref().map(|(_, ty)| (ty.array_oid, oid)));
+        self.types.set(oid, new.map(|(schema, ty)| Named { schema: schema.to_owned(), name: ty.name.clone(), value: ty }));
     }
 
-    /// Adds the row types of relations: schema, name and oid of each.
-    #[must_use]
-    pub fn with_relations(mut self, relations: impl IntoIterator<Item = (String, String, Oid, RelationType)>) -> Self {
-        for (schema, name, oid, ty) in relations {
-            self.relations.insert((schema, name), oid);
-            self.of_relations.insert(oid, ty);
-        }
-        self
+    /// The same for the row type of a relation.
+    pub fn set_relation(&mut self, relation: Oid, new: Option<RelationType>) {
+        self.relations.set(relation, new.map(|ty| ty.0));
     }
 
-    /// Adds collations, each with the name of its schema.
+    /// The same for a collation.
+    pub fn set_collation(&mut self, oid: Oid, new: Option<(&str, Collation)>) {
+        let named = |(schema, value): (&str, Collation)| Named { schema: schema.to_owned(), name: value.definition().name.clone(), value };
+        self.collations.set(oid, new.map(named));
+    }
+
+    /// A copy that reports each lookup whose answer depends on relations.
     #[must_use]
-    pub fn with_collations(mut self, collations: impl IntoIterator<Item = (String, Collation)>) -> Self {
-        let named = collations.into_iter().map(|(schema, collation)| ((schema, collation.definition().name.clone()), collation));
-        self.collations.extend(named);
-        self
+    pub fn logging_to(&self, log: &Arc<LookupLog>) -> Self {
+        Self { log: Some(Arc::clone(log)), ..self.clone() }
     }
 
     /// A collation that a user made, by schema and name.
     pub fn collation(&self, schema: &str, name: &str) -> Option<Collation> {
-        self.collations.get(&(schema.to_owned(), name.to_owned())).copied()
+        self.collations.named(schema, name).copied()
     }
 
     /// All of these.
@@ -147,18 +261,20 @@ impl UserTypes {
 
     /// A type by schema and name; the row types of relations have their names.
     pub fn named(&self, schema: &str, name: &str) -> Option<&Arc<UserType>> {
-        let key = (schema.to_owned(), name.to_owned());
-        self.by_name.get(&key).or_else(|| self.of_relation(*self.relations.get(&key)?))
+        self.log.iter().for_each(|log| log.add_name(schema, name));
+        self.types.named(schema, name).or_else(|| self.relations.named(schema, name).map(|ty| &**ty))
     }
 
     /// The row types of all relations.
     pub fn of_relations(&self) -> impl Iterator<Item = &Arc<UserType>> {
-        self.of_relations.values().map(|ty| &**ty)
+        self.log.iter().for_each(|log| log.add(Lookup::AllRelations));
+        self.relations.values().map(|ty| &**ty)
     }
 
     /// The row type of a relation.
     pub fn of_relation(&self, relation: Oid) -> Option<&Arc<UserType>> {
-        self.of_relations.get(&relation).map(|ty| &**ty)
+        self.log.iter().for_each(|log| log.add(Lookup::Relation(relation)));
+        self.relations.get(relation).map(|ty| &**ty)
     }
 
     /// The first type of that name in the schemas of a search path.
@@ -174,28 +290,29 @@ impl UserTypes {
 
     /// A type by oid.
     pub fn by_oid(&self, oid: Oid) -> Option<&Arc<UserType>> {
-        self.by_oid.get(&oid).or_else(|| self.of_relation(relation_of_row_type(oid)?).filter(|ty| ty.oid == oid))
+        self.types.get(oid).or_else(|| self.of_relation(relation_of_row_type(oid)?).filter(|ty| ty.oid == oid))
     }
 
     /// A type by its oid or by that of its arrays; whether it is the latter.
     pub fn by_either_oid(&self, oid: Oid) -> Option<(&Arc<UserType>, bool)> {
         let of_relation = || self.of_relation(relation_of_row_type(oid)?);
-        let found = self.by_oid(oid).or_else(|| self.by_oid.values().find(|ty| ty.array_oid == oid)).or_else(of_relation)?;
+        let found = self.by_oid(oid).or_else(|| self.types.get(*self.elements.get(&oid)?)).or_else(of_relation)?;
         Some((found, found.array_oid == oid))
     }
 
     /// The labels of a name, of all enums.
     pub fn labels_named(&self, name: &str) -> impl Iterator<Item = Oid> {
-        let enums = self.by_oid.values().filter_map(|ty| if let UserTypeKind::Enum(ty) = &ty.kind { Some(ty.definition()) } else { None });
+        let enums = self.types.values().filter_map(|ty| if let UserTypeKind::Enum(ty) = &ty.kind { Some(ty.definition()) } else { None });
         enums.filter_map(move |definition| definition.label_named(name)).map(|label| label.oid)
     }
 
     /// The schema and the name of a type.
     pub fn name_of(&self, oid: Oid) -> Option<(&str, &str)> {
-        let of_relation =
-            || self.relations.iter().find(|(_, relation)| relation_of_row_type(oid) == Some(**relation)).map(|(name, _)| name);
-        let (schema, name) = self.by_name.iter().find(|(_, ty)| ty.oid == oid).map(|(name, _)| name).or_else(of_relation)?;
-        Some((schema, name))
+        self.types.name_of(oid).or_else(|| {
+            let relation = relation_of_row_type(oid)?;
+            self.log.iter().for_each(|log| log.add(Lookup::Relation(relation)));
+            self.relations.name_of(relation)
+        })
     }
 
     /// The type of values, by the oid of a type or of its array.
@@ -217,9 +334,11 @@ impl UserTypes {
     }
 }
 
-/// Two states of a catalog are told apart by their versions.
+/// Equality is identity: copies are equal until one of them changes.
 impl PartialEq for UserTypes {
     fn eq(&self, other: &Self) -> bool {
-        std::ptr::eq(self, other) || self.by_oid == other.by_oid && self.relations == other.relations && self.collations == other.collations
+        self.types.by_oid.ptr_eq(&other.types.by_oid)
+            && self.relations.by_oid.ptr_eq(&other.relations.by_oid)
+            && self.collations.by_oid.ptr_eq(&other.collations.by_oid)
     }
 }

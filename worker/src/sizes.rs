@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use catalog::state::CatalogState;
 use common::ids::{OwnWrites, PartitionId, RelationId, Timestamp};
 use parking_lot::Mutex;
 use rpc::worker_api::PartitionSize;
@@ -50,6 +51,7 @@ impl SizeChange {
 
 #[derive(Clone, Copy, Default, Debug)]
 struct Known {
+    relation: RelationId,
     size: PartitionSize,
     uncertain: u64,
     counting: bool,
@@ -81,14 +83,21 @@ impl Sizes {
     }
 
     /// Forgets partitions that are gone.
+    pub(crate) fn forget_dropped(&self, state: &CatalogState) {
+        let is_there =
+            |id: PartitionId, relation| state.partition_map(relation).is_some_and(|map| map.partitions.iter().any(|p| p.id == id));
+        self.known.lock().retain(|partition, known| is_there(*partition, known.relation));
+    }
+
     pub(crate) fn retain(&self, is_there: impl Fn(PartitionId) -> bool) {
         self.known.lock().retain(|partition, _| is_there(*partition));
     }
 
     /// Whether the partition must be counted; marks that it is being.
-    fn claim(&self, partition: PartitionId, now: Duration) -> bool {
+    fn claim(&self, relation: RelationId, partition: PartitionId, now: Duration) -> bool {
         let mut known = self.known.lock();
         let known = known.entry(partition).or_default();
+        known.relation = relation;
         let is_due = !known.complete || (known.uncertain > UNCERTAIN_MIN.max(known.size.rows / 10) && now >= known.next);
         let claimed = is_due && !known.counting;
         known.counting |= claimed;
@@ -106,7 +115,7 @@ pub(crate) async fn sizes(core: &Arc<Core>, asked: Vec<(RelationId, PartitionId)
     let mut counts = Vec::new();
     for &(relation, partition) in &asked {
         let Some(owned) = core.owned(&state, relation).into_iter().find(|p| p.id == partition) else { continue };
-        if core.sizes.claim(partition, core.clock.monotonic()) {
+        if core.sizes.claim(relation, partition, core.clock.monotonic()) {
             let core = Arc::clone(core);
             counts.push(common::tasks::spawn_blocking(move || count(&core, relation, &owned)));
         }

@@ -1,0 +1,99 @@
+//! What a catalog state computes from its contents. The next state updates it from the difference of the contents.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use common::collations::{Collation, CollationDefinition};
+use common::ids::{FIRST_USER_OID, Oid, RelationId, WorkerId};
+use common::user_types::UserTypes;
+use imbl::OrdMap;
+use partition::bounds::Bounds;
+
+use crate::collection::{Collection, Difference, new_stamp};
+use crate::contents::Contents;
+use crate::row_types;
+use crate::terms::Term;
+
+/// The default belongs to empty contents.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Derived {
+    pub(crate) bounds: OrdMap<RelationId, Arc<Bounds>>,
+    /// How many partitions each worker has.
+    pub(crate) loads: OrdMap<WorkerId, usize>,
+    pub(crate) user_types: Arc<UserTypes>,
+    /// Identifies these contents within the process.
+    pub(crate) stamp: u64,
+    /// Stays the same as long as only single relations change: see [`changes_shared_definitions`].
+    pub(crate) shared_stamp: u64,
+}
+
+impl Derived {
+    /// What belongs to `new`, given that this belongs to `old`.
+    pub(crate) fn updated(&self, old: &Contents, new: &Contents) -> Self {
+        let mut next = Self { stamp: new_stamp(), ..self.clone() };
+        for Difference { key, old, new } in new.maps.differences(&old.maps) {
+            old.iter().flat_map(|map| &map.partitions).for_each(|partition| *next.loads.entry(partition.worker).or_default() -= 1);
+            new.iter().flat_map(|map| &map.partitions).for_each(|partition| *next.loads.entry(partition.worker).or_default() += 1);
+            match new {
+                Some(map) => next.bounds.insert(*key, Arc::new(Bounds::new(map.partitions.iter().map(|p| p.lower.clone()).collect()))),
+                None => next.bounds.remove(key),
+            };
+        }
+        update_user_types(&mut next.user_types, old, new);
+        if changes_shared_definitions(old, new) {
+            next.shared_stamp = next.stamp;
+        }
+        next
+    }
+}
+
+/// The objects that differ, and those in one of `schemas`.
+pub(crate) fn changed_or_within<T>(old: &Collection<Oid, T>, new: &Collection<Oid, T>, schemas: &[Oid]) -> BTreeSet<Oid> {
+    new.changed_keys(old).chain(schemas.iter().flat_map(|schema| new.keys_of(Term::within(*schema)))).copied().collect()
+}
+
+fn update_user_types(types: &mut Arc<UserTypes>, old: &Contents, new: &Contents) {
+    // Types are found by the name of their schema.
+    let schemas: Vec<Oid> = new.schemas.changed_keys(&old.schemas).copied().collect();
+    let schema_name = |oid: Oid| new.schemas.get(&oid).map(|schema| schema.name.as_str());
+    for oid in changed_or_within(&old.types, &new.types, &schemas) {
+        Arc::make_mut(types).set_type(oid, new.types.get(&oid).and_then(|ty| Some((schema_name(ty.schema)?, Arc::clone(ty)))));
+    }
+    for oid in changed_or_within(&old.collations, &new.collations, &schemas) {
+        let named = |c: &Arc<CollationDefinition>| Some((schema_name(c.schema)?, Collation::intern(CollationDefinition::clone(c))));
+        Arc::make_mut(types).set_collation(oid, new.collations.get(&oid).and_then(named));
+    }
+    for oid in changed_or_within(&old.tables, &new.tables, &schemas).into_iter().chain(changed_or_within(&old.views, &new.views, &schemas))
+    {
+        Arc::make_mut(types).set_relation(oid, row_types::of_relation(new, oid));
+    }
+}
+
+/// Whether something differs that the binding of any statement may depend on, whichever relations it names.
+fn changes_shared_definitions(old: &Contents, new: &Contents) -> bool {
+    let is_shared = |contents: &Contents, object: &Oid| {
+        contents.schemas.get(object).is_some_and(|schema| schema.owner.is_none())
+            || contents.databases.contains_key(object)
+            || contents.routines.contains_key(object)
+            || contents.types.contains_key(object)
+            || contents.collations.contains_key(object)
+            || contents.operators.contains_key(object)
+    };
+    // The right to take values is checked when a column default is planned.
+    let is_sequence = |object: &Oid| old.sequences.contains_key(object) && new.sequences.contains_key(object);
+    let is_row_type = |relation: &Oid| old.uses_row_type(*relation) || new.uses_row_type(*relation);
+    new.types.differs_from(&old.types)
+        || new.collations.differs_from(&old.collations)
+        || new.routines.differs_from(&old.routines)
+        || new.operators.differs_from(&old.operators)
+        || new.casts.differs_from(&old.casts)
+        || new.roles.differs_from(&old.roles)
+        || new.databases.differs_from(&old.databases)
+        || new.workers.differs_from(&old.workers)
+        || new.schemas.differences(&old.schemas).flat_map(Difference::both).any(|schema| schema.owner.is_none())
+        || new.rights.changed_keys(&old.rights).any(|object| *object < FIRST_USER_OID || is_shared(old, object) || is_shared(new, object))
+        || new.rights.changed_keys(&old.rights).any(is_sequence)
+        // A typed table comes with a cast.
+        || new.tables.differences(&old.tables).flat_map(Difference::both).any(|table| table.of_type.is_some())
+        || new.tables.changed_keys(&old.tables).chain(new.views.changed_keys(&old.views)).any(is_row_type)
+}

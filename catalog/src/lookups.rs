@@ -1,0 +1,127 @@
+//! Indexed lookups for code that would otherwise scan all objects of a kind. Results are in the order of oids.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use common::collations::CollationDefinition;
+use common::ids::{Oid, WorkerId};
+use common::user_types::UserType;
+
+use crate::objects::{Comment, Index, Sequence, Table, View};
+use crate::operators::Operator;
+use crate::policies::Policy;
+use crate::routines::Routine;
+use crate::state::CatalogState;
+use crate::terms::Term;
+
+impl Table {
+    /// The names of its check, key and foreign key constraints.
+    pub(crate) fn constraint_names(&self) -> impl Iterator<Item = &String> {
+        let keys = self.uniques.iter().map(|unique| &unique.name).chain(self.foreign_keys.iter().map(|key| &key.name));
+        self.checks.iter().map(|check| &check.name).chain(keys)
+    }
+}
+
+impl CatalogState {
+    /// The tables of a schema.
+    pub fn tables_in(&self, schema: Oid) -> impl Iterator<Item = &Arc<Table>> {
+        self.contents().tables.find(Term::within(schema))
+    }
+
+    /// The views of a schema.
+    pub fn views_in(&self, schema: Oid) -> impl Iterator<Item = &Arc<View>> {
+        self.contents().views.find(Term::within(schema))
+    }
+
+    /// The sequences of a schema.
+    pub fn sequences_in(&self, schema: Oid) -> impl Iterator<Item = &Arc<Sequence>> {
+        self.contents().sequences.find(Term::within(schema))
+    }
+
+    /// The user-defined types of a schema.
+    pub fn types_in(&self, schema: Oid) -> impl Iterator<Item = &Arc<UserType>> {
+        self.contents().types.find(Term::within(schema))
+    }
+
+    /// The functions and procedures of a schema.
+    pub fn routines_in(&self, schema: Oid) -> impl Iterator<Item = &Arc<Routine>> {
+        self.contents().routines.find(Term::within(schema))
+    }
+
+    /// The functions and procedures of one name in a schema.
+    pub fn routines_named<'a>(&'a self, schema: Oid, name: &str) -> impl Iterator<Item = &'a Arc<Routine>> + use<'a> {
+        let found = self.contents().routines.find(Term::name(schema, name));
+        found.filter(|routine| routine.schema == schema && routine.name == name).collect::<Vec<_>>().into_iter()
+    }
+
+    /// The tables of a schema that have a constraint of a name.
+    pub fn tables_with_constraint<'a>(&'a self, schema: Oid, name: &str) -> impl Iterator<Item = &'a Arc<Table>> + use<'a> {
+        let found = self.contents().tables.find(Term::constraint(schema, name));
+        found.filter(|table| table.schema == schema && table.constraint_names().any(|own| own == name)).collect::<Vec<_>>().into_iter()
+    }
+
+    /// The tables in whose definition, or in one of whose indexes, the oid of a user-defined object occurs: as a field, in SQL text, or in the
+    /// definition of a column's type. These are the candidates for depending on the object, or for having it as a constraint or trigger.
+    pub fn tables_mentioning(&self, object: Oid) -> impl Iterator<Item = &Arc<Table>> {
+        let (contents, term) = (self.contents(), Term::mentions(object));
+        let oids: BTreeSet<Oid> = contents.tables.keys_of(term).copied().chain(contents.indexes.find(term).map(|i| i.table)).collect();
+        oids.into_iter().filter_map(|oid| contents.tables.get(&oid))
+    }
+
+    /// The same for views.
+    pub fn views_mentioning(&self, object: Oid) -> impl Iterator<Item = &Arc<View>> {
+        self.contents().views.find(Term::mentions(object))
+    }
+
+    /// The same for user-defined types.
+    pub fn types_mentioning(&self, object: Oid) -> impl Iterator<Item = &Arc<UserType>> {
+        self.contents().types.find(Term::mentions(object))
+    }
+
+    /// The same for functions and procedures.
+    pub fn routines_mentioning(&self, object: Oid) -> impl Iterator<Item = &Arc<Routine>> {
+        self.contents().routines.find(Term::mentions(object))
+    }
+
+    /// The same for policies.
+    pub fn policies_mentioning(&self, object: Oid) -> impl Iterator<Item = &Arc<Policy>> {
+        self.contents().policies.find(Term::mentions(object))
+    }
+
+    /// The tables of CREATE TABLE … OF.
+    pub fn typed_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.contents().tables.find(Term::TYPED)
+    }
+
+    /// The indexes that follow their tables asynchronously.
+    pub fn asynchronous_indexes(&self) -> impl Iterator<Item = &Arc<Index>> {
+        self.contents().indexes.find(Term::ASYNCHRONOUS)
+    }
+
+    /// The comments on an object and on its columns.
+    pub fn comments_on(&self, object: Oid) -> impl Iterator<Item = &Arc<Comment>> {
+        self.contents().comments.find(Term::within(object))
+    }
+
+    /// A user-defined operator by oid.
+    pub fn operator(&self, oid: Oid) -> Option<&Arc<Operator>> {
+        self.contents().operators.get(&oid)
+    }
+
+    /// A user-defined collation by oid.
+    pub fn collation(&self, oid: Oid) -> Option<&Arc<CollationDefinition>> {
+        self.contents().collations.get(&oid)
+    }
+
+    /// How many partitions a worker has.
+    pub fn partitions_on(&self, worker: WorkerId) -> usize {
+        self.derived().loads.get(&worker).copied().unwrap_or(0)
+    }
+
+    /// The functions and procedures that differ from those of another state, or whose schema does.
+    pub fn changed_routines(&self, old: &Self) -> BTreeSet<Oid> {
+        let (old, new) = (old.contents(), self.contents());
+        let schemas: Vec<Oid> = new.schemas.changed_keys(&old.schemas).copied().collect();
+        crate::derived::changed_or_within(&old.routines, &new.routines, &schemas)
+    }
+}

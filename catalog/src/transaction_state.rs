@@ -1,0 +1,145 @@
+//! The catalog as a transaction with uncommitted schema changes sees it, and what workers must know of these changes ([`crate::shadow`]).
+//!
+//! Adding changes costs in proportion to what is added. All of a transaction's changes are applied again only when somebody else has changed the
+//! catalog, or when some of them are undone.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use common::ids::{Oid, RelationId, TransactionId};
+
+use crate::apply::apply_all;
+use crate::changes::Change;
+use crate::collection::Difference;
+use crate::contents::Contents;
+use crate::error::CatalogError;
+use crate::objects::{Index, IndexState, PartitionMap, Table};
+use crate::shadow::{self, PendingTable, Shadow, hidden_name, stand_in};
+use crate::state::CatalogState;
+use crate::terms::Term;
+
+/// One version of the catalog, without and with a transaction's changes.
+#[derive(Debug)]
+pub struct TransactionState {
+    transaction: TransactionId,
+    /// A public state.
+    before: Arc<CatalogState>,
+    after: Contents,
+}
+
+impl TransactionState {
+    /// Without changes, on top of a public state.
+    pub fn new(transaction: TransactionId, public: Arc<CatalogState>) -> Self {
+        Self { transaction, after: public.contents().clone(), before: public }
+    }
+
+    /// The same with more changes.
+    pub fn with(&self, changes: &[Change]) -> Result<Self, CatalogError> {
+        let mut after = self.after.clone();
+        // Epochs rise at the commit; until then the owners know the old ones.
+        apply_all(&mut after, changes.iter().filter(|change| !matches!(change, Change::RaiseEpochs(_))))?;
+        Ok(Self { transaction: self.transaction, before: Arc::clone(&self.before), after })
+    }
+
+    /// Whether a later public state differs from this one's in nothing but its version.
+    pub fn is_unaffected_by(&self, public: &CatalogState) -> bool {
+        !crate::delta::objects_differ(self.before.contents(), public.contents())
+    }
+
+    /// The same under the version of a later public state that nobody else has changed.
+    #[must_use]
+    pub fn at_version_of(&self, public: Arc<CatalogState>) -> Self {
+        let Contents { version, schema_version, made_at, .. } = *public.contents();
+        let after = Contents { version, schema_version, made_at, ..self.after.clone() };
+        Self { transaction: self.transaction, before: public, after }
+    }
+
+    /// The public state that it is based on.
+    pub fn before(&self) -> &CatalogState {
+        &self.before
+    }
+
+    /// What the transaction sees of a database.
+    pub fn of_database(&self, database: Oid) -> CatalogState {
+        CatalogState::empty(database).same_database_of(&self.after)
+    }
+
+    /// The same, computed from `previous`, which is that database's part of any other state.
+    pub fn of_database_after(&self, previous: &CatalogState) -> CatalogState {
+        previous.same_database_of(&self.after)
+    }
+
+    /// Whether a key space has the rows of a table that the transaction has created or rewritten.
+    pub fn has_created(&self, storage: RelationId) -> bool {
+        let is_new = |table: &Arc<Table>| self.before.table(table.oid).is_none_or(|before| before.storage != storage);
+        self.after.tables.find(Term::storage(storage)).any(is_new)
+    }
+
+    /// What workers must learn when they know the changes of `earlier`, which is based on the same version; `None` for nothing.
+    pub fn shadow_since(&self, earlier: &Self, node: &str) -> Option<Shadow> {
+        let (tables, maps) = touched(&earlier.after, &self.after);
+        let (old, new) = (earlier.shadow_of(&tables, &maps, node), self.shadow_of(&tables, &maps, node));
+        (old != new).then(|| self.in_place_of(new, old.storages(), old.altered.iter().map(|altered| altered.table)))
+    }
+
+    /// What workers must learn in place of everything that `whole` has of the transaction.
+    pub fn whole_shadow(&self, whole: &CatalogState, node: &str) -> Shadow {
+        let (tables, maps) = touched(self.before.contents(), &self.after);
+        let storages = shadow::storages_of(whole.contents(), self.transaction).into_iter().collect();
+        let altered = shadow::altered_by(whole.contents(), self.transaction);
+        self.in_place_of(self.shadow_of(&tables, &maps, node), storages, altered.iter().map(|altered| altered.table))
+    }
+
+    /// A step that first withdraws what was said of some key spaces and tables.
+    fn in_place_of(&self, new: Shadow, left: BTreeSet<RelationId>, tables: impl Iterator<Item = Oid>) -> Shadow {
+        let altered = tables.map(|table| PendingTable::unchanged(self.transaction, table)).chain(new.altered).collect();
+        Shadow { left, altered, ..new }
+    }
+
+    /// What workers must know of some tables with their indexes, and of some more maps.
+    fn shadow_of(&self, tables: &BTreeSet<Oid>, maps: &BTreeSet<RelationId>, node: &str) -> Shadow {
+        let (before, after) = (self.before.contents(), &self.after);
+        let is_new = |storage: RelationId| before.table_of_storage(storage).is_none();
+        let mut shadow = Shadow { node: node.to_owned(), ..Shadow::default() };
+        let mut storages = maps.clone();
+        for table in tables.iter().filter_map(|oid| after.tables.get(oid)) {
+            storages.extend(after.indexes_of(table).map(|index| index.storage).chain([table.storage]));
+            let made = after.indexes_of(table).filter(|index| is_new(index.storage));
+            let mut made: Vec<Index> =
+                made.map(|index| Index { name: hidden_name(index.storage.0, &index.name), ..Index::clone(index) }).collect();
+            match before.tables.get(&table.oid) {
+                Some(known) if known.storage == table.storage => {
+                    made.iter_mut().for_each(|index| index.state = IndexState::Building);
+                    shadow.altered.extend(self.altered(known, table, !made.is_empty()));
+                }
+                _ if !is_new(table.storage) => continue,
+                known => {
+                    let oid = if known.is_some() { stand_in(table) } else { table.oid };
+                    made.iter_mut().for_each(|index| index.table = oid);
+                    shadow.tables.push(Table { oid, name: hidden_name(oid.0, &table.name), indexes: Vec::new(), ..Table::clone(table) });
+                }
+            }
+            shadow.indexes.extend(made);
+        }
+        let new_maps = storages.iter().filter(|storage| !before.maps.contains_key(storage)).filter_map(|storage| after.maps.get(storage));
+        shadow.maps = new_maps.map(|map| PartitionMap::clone(map)).collect();
+        shadow
+    }
+
+    /// What the transaction's writes must take into account of a table whose rows stay where they are.
+    fn altered(&self, known: &Table, table: &Table, has_new_indexes: bool) -> Option<PendingTable> {
+        let is_kept = |index: &Index| self.after.indexes.get(&index.oid).is_some_and(|now| now.storage == index.storage);
+        let retired = self.before.indexes_of(known).filter(|index| !is_kept(index)).map(|index| index.oid).collect();
+        let columns = (has_new_indexes && known.columns.len() < table.columns.len()).then(|| table.columns.clone());
+        Some(PendingTable { transaction: self.transaction, table: table.oid, columns, retired }).filter(|altered| !altered.is_unchanged())
+    }
+}
+
+/// The tables that differ themselves, in an index or in a map; and the maps that differ.
+fn touched(old: &Contents, new: &Contents) -> (BTreeSet<Oid>, BTreeSet<RelationId>) {
+    let maps: BTreeSet<RelationId> = new.maps.changed_keys(&old.maps).copied().collect();
+    let mut tables: BTreeSet<Oid> = new.tables.changed_keys(&old.tables).copied().collect();
+    tables.extend(new.indexes.differences(&old.indexes).flat_map(Difference::both).map(|index| index.table));
+    tables.extend(maps.iter().flat_map(|map| [old.table_of_storage(*map), new.table_of_storage(*map)]).flatten());
+    (tables, maps)
+}
