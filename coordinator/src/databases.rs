@@ -38,12 +38,13 @@ pub struct OpenDatabase {
 impl OpenDatabase {
     /// The newest state of the database, with everything that is computed once for each version of the catalog.
     pub fn view(&self, coordinator: &Coordinator) -> Arc<SchemaView> {
-        let current = coordinator.cache.current();
-        if let Some(view) = self.view.load_full().filter(|view| view.state().version() == current.version()) {
-            return view;
-        }
-        let state = Arc::new(current.of_database(self.oid));
-        let fresh = Arc::new(SchemaView::of_database(state));
+        let version = coordinator.cache.current().version();
+        let fresh = match self.view.load_full() {
+            Some(view) if view.state().version() == version => return view,
+            Some(view) => view.successor(coordinator.state().of_database_after(view.state()), view.number()),
+            None => SchemaView::of_database(Arc::new(coordinator.state().of_database(self.oid))),
+        };
+        let fresh = Arc::new(fresh);
         self.view.store(Some(Arc::clone(&fresh)));
         fresh
     }

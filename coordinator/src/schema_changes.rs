@@ -13,9 +13,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use catalog::changes::Change;
+use catalog::error::CatalogError;
 use catalog::objects::{Index, Table};
-use catalog::shadow::{Prepared, Shadow, Step};
+use catalog::shadow::{Prepared, Step};
 use catalog::state::CatalogState;
+use catalog::transaction_state::TransactionState;
 use common::error::Report;
 use common::fail_point;
 use common::ids::{CatalogVersion, Oid, Timestamp, TransactionId, WorkerId};
@@ -52,10 +54,23 @@ struct Changes {
     made: Vec<Change>,
     /// Tables and indexes as they were when a change of them was worked out first.
     bases: Bases,
-    /// What the workers know.
-    shadow: Shadow,
-    view: Option<Arc<SchemaView>>,
+    /// The newest version that `made` could be applied to.
+    state: Option<Arc<TransactionState>>,
+    /// The last view, and the state that it shows.
+    view: Option<(Arc<SchemaView>, Arc<TransactionState>)>,
+    shadow: ShadowStatus,
     ended: bool,
+}
+
+/// What the catalog has of the transaction.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+enum ShadowStatus {
+    #[default]
+    Absent,
+    /// What workers must know of the changes.
+    Complete,
+    /// The answer to a step did not arrive.
+    Unknown,
 }
 
 #[derive(Default)]
@@ -103,60 +118,65 @@ impl SchemaChanges {
 
     /// The catalog as the transaction sees it.
     pub fn view(&self) -> Arc<SchemaView> {
-        let raw = self.coordinator.cache.current();
+        // When somebody else has changed the same things, the commit will say so.
+        let state = self.state_on(self.coordinator.state()).ok();
         let mut changes = self.changes.lock();
-        if let Some(view) = &changes.view
-            && view.state().version() == raw.version()
-        {
-            return Arc::clone(view);
-        }
-        let before = self.before(&raw);
-        let seen = if before.is_ok_and(|before| changes.bases.hold(&before)) {
-            raw.of_transaction(self.transaction, &changes.made, self.database.oid).ok()
-        } else {
-            None
+        let previous = match (&changes.view, &state) {
+            (Some((view, shown)), Some(state)) if !Arc::ptr_eq(shown, state) => Arc::clone(view),
+            (Some((view, _)), _) => return Arc::clone(view),
+            (None, _) => self.database.view(&self.coordinator),
         };
-        match (seen, &changes.view) {
-            (Some(state), _) => {
-                let view = Arc::new(SchemaView::private(Arc::new(state), VIEWS.fetch_add(1, Ordering::Relaxed)));
-                changes.view = Some(Arc::clone(&view));
-                view
-            }
-            // Somebody else has changed the same things: the commit will say so.
-            (None, Some(view)) => Arc::clone(view),
-            (None, None) => self.database.view(&self.coordinator),
-        }
+        let Some(state) = state else { return previous };
+        let view = Arc::new(previous.successor(state.of_database_after(previous.state()), VIEWS.fetch_add(1, Ordering::Relaxed)));
+        changes.view = Some((Arc::clone(&view), state));
+        view
     }
 
     /// A database as the transaction has it.
     pub fn state_of(&self, database: Oid) -> Result<CatalogState, Report> {
-        Ok(self.coordinator.cache.current().of_transaction(self.transaction, &self.changes.lock().made, database)?)
+        Ok(self.state_on(self.coordinator.state())?.of_database(database))
     }
 
-    /// The catalog as it would be without this transaction.
-    fn before(&self, raw: &CatalogState) -> Result<CatalogState, Report> {
-        Ok(raw.with_changes(self.transaction, &[])?)
+    /// The changes on top of a public state; an error when they conflict with what others have changed.
+    fn state_on(&self, public: Arc<CatalogState>) -> Result<Arc<TransactionState>, Report> {
+        let mut changes = self.changes.lock();
+        let state = match &changes.state {
+            Some(state) if state.before().version() == public.version() => return Ok(Arc::clone(state)),
+            Some(state) if state.is_unaffected_by(&public) => state.at_version_of(public),
+            _ if !changes.bases.hold(&public) => return Err(concurrent_change()),
+            _ => TransactionState::new(self.transaction, public).with(&changes.made)?,
+        };
+        Ok(Arc::clone(changes.state.insert(Arc::new(state))))
     }
 
     /// Whether nobody else sees the table's rows: the transaction itself made it, or has written its rows anew.
     pub fn has_made(&self, table: &Table) -> bool {
-        self.changes.lock().shadow.tables.iter().any(|made| made.storage == table.storage)
+        self.changes.lock().state.as_ref().is_some_and(|state| state.has_created(table.storage))
     }
 
     /// Adds changes, and tells the workers of them what they must know; `None` when the catalog has moved on since `base`.
     pub async fn add(&self, base: CatalogVersion, added: &[Change]) -> Result<Option<CatalogVersion>, Report> {
-        let raw = self.coordinator.cache.current();
-        if base < raw.schema_version() {
+        let (whole, public) = self.newest();
+        if base < whole.schema_version() {
             return Ok(None);
         }
-        let before = self.before(&raw)?;
-        let mut made = self.changes.lock().made.clone();
-        made.extend(added.iter().map(|change| as_made(&before, change)));
-        let version = self.put(&raw, &before, made).await?;
+        let earlier = self.state_on(Arc::clone(&public))?;
+        let made: Vec<Change> = added.iter().map(|change| as_made(&public, change)).collect();
+        let version = self.put(&whole, Some(&earlier), earlier.with(&made)?).await?;
         if version.is_some() {
-            self.changes.lock().bases.note(&before, added);
+            let mut changes = self.changes.lock();
+            changes.made.extend(made);
+            changes.bases.note(&public, added);
         }
         Ok(version)
+    }
+
+    /// The newest state, and its public part.
+    fn newest(&self) -> (Arc<CatalogState>, Arc<CatalogState>) {
+        let public = self.coordinator.state();
+        let whole = self.coordinator.cache.current();
+        let public = if public.version() == whole.version() { public } else { whole.public_after(&public) };
+        (whole, public)
     }
 
     /// How many changes there are.
@@ -171,40 +191,60 @@ impl SchemaChanges {
 
     /// Undoes all but the first `length` changes.
     pub async fn back_to(&self, length: usize) -> Result<(), Report> {
+        if length >= self.len() && self.changes.lock().shadow != ShadowStatus::Unknown {
+            return Ok(());
+        }
         for _ in 0..ATTEMPTS_MAX {
-            let raw = self.coordinator.cache.current();
-            let before = self.before(&raw)?;
-            let made: Vec<Change> = self.changes.lock().made.iter().take(length).cloned().collect();
-            if self.put(&raw, &before, made).await?.is_some() {
+            let (whole, public) = self.newest();
+            let earlier = self.state_on(Arc::clone(&public)).ok();
+            let state = {
+                let made = &self.changes.lock().made;
+                TransactionState::new(self.transaction, public).with(&made[..length.min(made.len())])?
+            };
+            if self.put(&whole, earlier.as_deref(), state).await?.is_some() {
+                self.changes.lock().made.truncate(length);
                 return Ok(());
             }
         }
         Err(Report::internal("the catalog kept changing"))
     }
 
-    /// Puts these changes in place of the former ones; `None` when the catalog has moved on.
-    async fn put(&self, raw: &CatalogState, before: &CatalogState, made: Vec<Change>) -> Result<Option<CatalogVersion>, Report> {
-        let state = raw.with_changes(self.transaction, &made)?;
-        let shadow = before.shadow_of(&state, &self.coordinator.options.name);
-        let mut version = raw.version();
-        if shadow != self.changes.lock().shadow {
-            let put = Change::OfTransaction(self.transaction, Step::Shadow(shadow.clone()));
-            match self.coordinator.propose(raw.version(), &[put]).await {
-                Ok(new) => {
-                    fail_point::reached("coordinator.shadow");
-                    version = new;
-                }
+    /// Puts a state in place of the earlier one, both on top of `whole`; `None` when the catalog has moved on.
+    async fn put(
+        &self,
+        whole: &CatalogState,
+        earlier: Option<&TransactionState>,
+        mut state: TransactionState,
+    ) -> Result<Option<CatalogVersion>, Report> {
+        let (node, status) = (&self.coordinator.options.name, self.changes.lock().shadow);
+        if status == ShadowStatus::Complete && !whole.shadows().any(|(id, _)| id == self.transaction) {
+            return Err(CatalogError::Discarded.into());
+        }
+        let step = match earlier.filter(|_| status != ShadowStatus::Unknown) {
+            Some(earlier) => state.shadow_since(earlier, node),
+            None => Some(state.whole_shadow(whole, node)),
+        };
+        let mut version = whole.version();
+        if let Some(step) = step {
+            self.changes.lock().shadow = ShadowStatus::Unknown;
+            let next = CatalogVersion(version.0 + 1);
+            version = match self.coordinator.propose(version, &[Change::OfTransaction(self.transaction, Step::Shadow(step))]).await {
+                Ok(version) => version,
                 Err(error) if error.retryable => {
-                    self.coordinator.cache.wait_for(CatalogVersion(raw.version().0 + 1), CATALOG_WAIT).await?;
+                    self.changes.lock().shadow = status;
+                    self.coordinator.cache.wait_for(next, CATALOG_WAIT).await?;
                     return Ok(None);
                 }
                 Err(error) => return Err(error),
+            };
+            fail_point::reached("coordinator.shadow");
+            self.changes.lock().shadow = ShadowStatus::Complete;
+            let public = self.coordinator.state();
+            if public.version() == next {
+                state = state.at_version_of(public);
             }
         }
-        let mut changes = self.changes.lock();
-        changes.made = made;
-        changes.shadow = shadow;
-        changes.view = None;
+        self.changes.lock().state = Some(Arc::new(state));
         Ok(Some(version))
     }
 
@@ -294,7 +334,7 @@ impl SchemaChanges {
 
     /// Nothing of it happens.
     pub async fn discard(&self) {
-        let is_known = !self.changes.lock().shadow.is_empty() || self.is_prepared();
+        let is_known = self.changes.lock().shadow != ShadowStatus::Absent || self.is_prepared();
         self.end();
         if is_known && let Err(error) = conclude(&self.coordinator, self.transaction, Step::Discard).await {
             tracing::warn!(%error, "schema changes of a transaction could not be discarded yet");
@@ -313,8 +353,8 @@ impl SchemaChanges {
     async fn propose_last(&self, step: Step) -> Result<(), Report> {
         let change = Change::OfTransaction(self.transaction, step);
         for _ in 0..ATTEMPTS_MAX {
-            let base = self.coordinator.cache.current().version();
-            let before = self.before(&self.coordinator.cache.current())?;
+            let before = self.coordinator.state();
+            let base = before.version();
             if !self.changes.lock().bases.hold(&before) {
                 break;
             }
@@ -326,7 +366,7 @@ impl SchemaChanges {
                 Err(error) => return Err(error),
             }
         }
-        Err(Report::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent schema change"))
+        Err(concurrent_change())
     }
 }
 
@@ -338,7 +378,7 @@ impl Drop for SchemaChanges {
             return;
         }
         let (coordinator, transaction) = (Arc::clone(&self.coordinator), self.transaction);
-        let is_known = !changes.shadow.is_empty();
+        let is_known = changes.shadow != ShadowStatus::Absent;
         common::tasks::spawn("discard_schema_changes", async move {
             if is_known && let Err(error) = conclude(&coordinator, transaction, Step::Discard).await {
                 tracing::warn!(%error, "schema changes of a transaction could not be discarded yet");
@@ -379,6 +419,10 @@ async fn conclude(coordinator: &Coordinator, transaction: TransactionId, step: S
         }
     }
     Err(failure.unwrap_or_else(|| Report::internal("the catalog kept changing")))
+}
+
+fn concurrent_change() -> Report {
+    Report::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent schema change")
 }
 
 fn is_lost_answer(error: &Report) -> bool {

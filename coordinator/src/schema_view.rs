@@ -8,7 +8,8 @@ use catalog::objects::{Enforcement, Generated, Table, View, ViewQuery};
 use catalog::roles::BOOTSTRAP;
 use catalog::state::CatalogState;
 use common::error::Report;
-use common::ids::Oid;
+use common::ids::{FIRST_USER_OID, Oid};
+use common::user_types::{Lookup, LookupLog};
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::datasource::provider_as_source;
 use functions::context::SessionSettings;
@@ -21,12 +22,15 @@ use sql::schema::{CatalogView, CheckOption, ColumnInfo, InsteadOf, RelationInfo,
 
 use crate::partitions::Division;
 use crate::privileges::barred_schemas;
+use crate::routines::signature;
 use crate::system_views;
 use crate::target_table::TargetTable;
 use crate::target_tree::TargetTree;
 
 /// The numbers of databases' views, above those of single sessions.
 const DATABASES: u64 = 1 << 63;
+
+type SchemaNames = Arc<[String]>;
 
 /// One catalog state as the coordinator uses it.
 pub struct SchemaView {
@@ -39,7 +43,7 @@ pub struct SchemaView {
     divisions: Mutex<HashMap<Oid, Option<Arc<Division>>>>,
     routines: OnceLock<Arc<Routines>>,
     /// By role, the schemas that it may not look into.
-    barred: Mutex<HashMap<Oid, Arc<[String]>>>,
+    barred: Arc<Mutex<HashMap<Oid, SchemaNames>>>,
 }
 
 impl SchemaView {
@@ -55,7 +59,7 @@ impl SchemaView {
     }
 
     /// A view of a state that one session alone sees, with a number of its own.
-    pub fn private(state: Arc<CatalogState>, number: u64) -> Self {
+    fn private(state: Arc<CatalogState>, number: u64) -> Self {
         Self {
             state,
             number,
@@ -65,11 +69,21 @@ impl SchemaView {
             trees: Mutex::default(),
             divisions: Mutex::default(),
             routines: OnceLock::new(),
-            barred: Mutex::default(),
+            barred: Arc::default(),
         }
     }
 
-    /// One for each database, and one for each view that a single session sees; what is bound against another view is of no use to anybody else.
+    /// A view of another state of the same database, which takes over what is still valid.
+    pub fn successor(&self, state: CatalogState, number: u64) -> Self {
+        let (routines, barred) = if state.shared_stamp() == self.state.shared_stamp() {
+            (Arc::clone(self.routines()), Arc::clone(&self.barred))
+        } else {
+            (Arc::new(signature::updated(self.routines(), &self.state, &state)), Arc::default())
+        };
+        Self { routines: routines.into(), barred, ..Self::private(Arc::new(state), number) }
+    }
+
+    /// One for each database, and one for each view that a single session sees.
     pub fn number(&self) -> u64 {
         self.number
     }
@@ -81,7 +95,7 @@ impl SchemaView {
 
     /// The functions that users made, as calls find them.
     pub fn routines(&self) -> &Arc<Routines> {
-        self.routines.get_or_init(|| Arc::new(crate::routines::signature::all(&self.state)))
+        self.routines.get_or_init(|| Arc::new(signature::all(&self.state)))
     }
 
     /// The schemas of a search path that a role may look into, and all that it may not.
@@ -347,5 +361,42 @@ impl CatalogView for SchemaView {
             return Some(oid);
         }
         system_views::oid_of(&self.state, schema, name)
+    }
+}
+
+/// A view that logs what the binder looks up.
+pub(crate) struct LoggedView<'a> {
+    pub(crate) view: &'a SchemaView,
+    pub(crate) log: &'a LookupLog,
+}
+
+impl CatalogView for LoggedView<'_> {
+    fn row_security(&self, table: Oid, through: Option<Oid>, settings: &SessionSettings) -> Result<Option<Arc<RowSecurity>>, Report> {
+        through.into_iter().chain([table]).for_each(|oid| self.log.add(Lookup::Relation(oid)));
+        self.view.row_security(table, through, settings)
+    }
+
+    fn relation(&self, schema: &str, name: &str) -> Option<Arc<RelationInfo>> {
+        self.log.add_name(schema, name);
+        self.view.relation(schema, name)
+    }
+
+    fn schema_exists(&self, schema: &str) -> bool {
+        self.log.add_name(schema, "");
+        self.view.schema_exists(schema)
+    }
+
+    fn relation_by_oid(&self, oid: Oid) -> Option<(String, String)> {
+        let state = &self.view.state;
+        let is_stored =
+            state.table(oid).is_some() || state.view(oid).is_some() || state.index(oid).is_some() || state.sequence(oid).is_some();
+        // Any table may have a key constraint with this oid.
+        self.log.add(if is_stored || oid < FIRST_USER_OID { Lookup::Relation(oid) } else { Lookup::AllRelations });
+        self.view.relation_by_oid(oid)
+    }
+
+    fn relation_oid(&self, schema: &str, name: &str) -> Option<Oid> {
+        self.log.add_name(schema, name);
+        self.view.relation_oid(schema, name)
     }
 }

@@ -79,16 +79,27 @@ impl Held {
 
 /// The runs that a coordinator has in hand.
 #[derive(Debug, Default)]
-pub struct Sequences(Mutex<HashMap<Oid, Arc<Held>>>);
+pub struct Sequences(Mutex<HeldRuns>);
+
+#[derive(Debug, Default)]
+struct HeldRuns {
+    by_sequence: HashMap<Oid, Arc<Held>>,
+    /// How many were left by the last pruning.
+    pruned_to: usize,
+}
 
 impl Sequences {
     fn held(&self, sequence: Oid) -> Arc<Held> {
-        Arc::clone(self.0.lock().entry(sequence).or_default())
+        Arc::clone(self.0.lock().by_sequence.entry(sequence).or_default())
     }
 
-    /// Forgets the runs of sequences that are gone.
+    /// Forgets the runs of sequences that are gone, each time that the number of runs has doubled.
     fn prune(&self, state: &CatalogState) {
-        self.0.lock().retain(|oid, _| state.sequence(*oid).is_some());
+        let mut runs = self.0.lock();
+        if runs.by_sequence.len() > 2 * runs.pruned_to {
+            runs.by_sequence.retain(|oid, _| state.sequence(*oid).is_some());
+            runs.pruned_to = runs.by_sequence.len();
+        }
     }
 }
 

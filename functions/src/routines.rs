@@ -12,6 +12,7 @@ use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, Volatility};
+use imbl::OrdMap;
 
 use crate::casts::made::MadeCasts;
 use crate::context::ExprContext;
@@ -126,10 +127,11 @@ pub struct Operator {
 }
 
 /// The functions of one state of the catalog, by name, with the operators and casts that users made of functions.
-#[derive(Default, Debug)]
+#[derive(Clone, Default, Debug)]
 pub struct Routines {
-    by_name: HashMap<String, Vec<Arc<Routine>>>,
-    by_oid: HashMap<Oid, Arc<Routine>>,
+    /// Each list is in the order of oids.
+    by_name: OrdMap<String, Vec<Arc<Routine>>>,
+    by_oid: OrdMap<Oid, Arc<Routine>>,
     operators: HashMap<String, Vec<Arc<Operator>>>,
     casts: MadeCasts,
 }
@@ -142,13 +144,29 @@ impl PartialEq for Routines {
 }
 
 impl Routines {
-    /// Those of a catalog.
-    pub fn new(routines: impl IntoIterator<Item = Arc<Routine>>, operators: impl IntoIterator<Item = Operator>, casts: MadeCasts) -> Self {
-        let mut all = Self { casts, ..Self::default() };
-        for routine in routines {
-            all.by_oid.insert(routine.oid, Arc::clone(&routine));
-            all.by_name.entry(routine.name.clone()).or_default().push(routine);
+    /// Adds, replaces or removes a function.
+    pub fn set(&mut self, oid: Oid, new: Option<Routine>) {
+        if let Some(old) = self.by_oid.remove(&oid) {
+            let mut namesakes = self.by_name.remove(&old.name).unwrap_or_default();
+            namesakes.retain(|routine| routine.oid != oid);
+            self.by_name.extend((!namesakes.is_empty()).then(|| (old.name.clone(), namesakes)));
         }
+        if let Some(new) = new.map(Arc::new) {
+            let namesakes = self.by_name.entry(new.name.clone()).or_default();
+            namesakes.insert(namesakes.partition_point(|routine| routine.oid < oid), Arc::clone(&new));
+            self.by_oid.insert(oid, new);
+        }
+    }
+
+    /// A function by oid.
+    pub fn by_oid(&self, oid: Oid) -> Option<&Arc<Routine>> {
+        self.by_oid.get(&oid)
+    }
+
+    /// The same functions with other operators and casts.
+    #[must_use]
+    pub fn with_operators(self, operators: impl IntoIterator<Item = Operator>, casts: MadeCasts) -> Self {
+        let mut all = Self { operators: HashMap::new(), casts, ..self };
         for operator in operators {
             all.operators.entry(operator.signature.name.clone()).or_default().push(Arc::new(operator));
         }
@@ -163,11 +181,10 @@ impl Routines {
     /// The same without a function or an operator.
     #[must_use]
     pub fn without(&self, gone: Oid) -> Self {
-        let functions = self.by_name.iter().map(|(name, all)| (name.clone(), all.iter().filter(|one| one.oid != gone).cloned().collect()));
-        let operators =
-            self.operators.iter().map(|(name, all)| (name.clone(), all.iter().filter(|one| one.signature.oid != gone).cloned().collect()));
-        let by_oid = self.by_oid.iter().filter(|(oid, _)| **oid != gone).map(|(oid, one)| (*oid, Arc::clone(one))).collect();
-        Self { by_name: functions.collect(), by_oid, operators: operators.collect(), casts: self.casts.clone() }
+        let mut rest = self.clone();
+        rest.set(gone, None);
+        rest.operators.values_mut().for_each(|all| all.retain(|one| one.signature.oid != gone));
+        rest
     }
 
     /// Those that a name may mean: in its schema, or in those of the search path, of which the first ones hide others with the same arguments. A reference

@@ -211,7 +211,7 @@ fn of_callee(around: &Surroundings, function: &ObjectName, callee: Callee) -> Ca
 
 /// The aggregates that call a function.
 pub(super) fn made_of(around: &Surroundings, function: Oid) -> impl Iterator<Item = &Arc<Routine>> {
-    around.state.routines().filter(move |routine| {
+    around.state.routines_mentioning(function).filter(move |routine| {
         let steps = routine.aggregate.iter().flat_map(|aggregate| std::iter::once(&aggregate.transition).chain(&aggregate.last));
         steps.into_iter().any(|step| step.oid == function)
     })

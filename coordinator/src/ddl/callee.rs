@@ -71,11 +71,9 @@ pub(super) fn exact_function(around: &Surroundings, name: &ObjectName, types: &[
             continue;
         }
         let Some(schema) = around.state.schema_named(schema) else { continue };
-        let takes = |routine: &&Arc<Routine>| {
-            (routine.schema, routine.name.as_str(), routine.kind) == (schema.oid, bare.as_str(), RoutineKind::Function)
-                && routine.inputs().map(|argument| &argument.ty).eq(types)
-        };
-        if let Some(routine) = around.state.routines().find(takes) {
+        let takes =
+            |routine: &&Arc<Routine>| routine.kind == RoutineKind::Function && routine.inputs().map(|argument| &argument.ty).eq(types);
+        if let Some(routine) = around.state.routines_named(schema.oid, &bare).find(takes) {
             return Ok(Some(of_routine(routine)));
         }
     }

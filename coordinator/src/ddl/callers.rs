@@ -170,7 +170,7 @@ type Found = Vec<(Oid, String, Caller)>;
 fn callers(around: &Surroundings, called: Oid) -> Found {
     let state = &around.state;
     let mut found = Vec::new();
-    for table in state.tables() {
+    for table in state.tables_mentioning(called) {
         match &table.materialized {
             Some(view) if uses(&view.query.text, called) => {
                 found.push((table.oid, view::described(around, table.oid), Caller::View(table.oid)));
@@ -179,13 +179,15 @@ fn callers(around: &Surroundings, called: Oid) -> Found {
             None => of_table(around, table, called, &mut found),
         }
     }
-    for view in state.views().filter(|view| uses(&view.query.text, called)) {
+    for view in state.views_mentioning(called).filter(|view| uses(&view.query.text, called)) {
         found.push((view.oid, view::described(around, view.oid), Caller::View(view.oid)));
     }
-    for policy in state.policies().filter(|policy| policy.using.iter().chain(&policy.check).any(|query| uses(&query.text, called))) {
+    for policy in
+        state.policies_mentioning(called).filter(|policy| policy.using.iter().chain(&policy.check).any(|query| uses(&query.text, called)))
+    {
         found.push((policy.oid, policies::described(around, policy), Caller::Policy(policy.oid)));
     }
-    for ty in state.all_user_types() {
+    for ty in state.types_mentioning(called) {
         let Some(domain) = ty.domain() else { continue };
         if domain.default.as_ref().is_some_and(|text| uses(text, called)) {
             found.push((ty.oid, format!("type {}", ty.value_type().plain_name()), Caller::Type(Arc::clone(ty))));

@@ -7,8 +7,8 @@ use catalog::operators::{Cast, CastContext, CastMethod};
 use catalog::privileges::Members;
 use catalog::roles::BOOTSTRAP;
 use catalog::routines::RoutineType;
+use common::composites::relation_of_row_type;
 use common::error::Report;
-use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::context::{CastContext as Context, ExprContext, ParameterTypes};
@@ -94,9 +94,7 @@ fn must_own_one(around: &Surroundings, types: &CastTypes, (from, to): (SqlType, 
         let domain = named_type(written, &around.settings).ok().and_then(|named| named.domain_oid());
         let known = state.user_types().by_either_oid(domain.unwrap_or_else(|| ty.oid()));
         // The type of a relation's rows is the relation's owner's.
-        let relations = state.tables().map(|table| table.oid).chain(state.views().map(|view| view.oid));
-        let of_rows = |ty: Oid| relations.into_iter().find(|oid| state.user_types().of_relation(*oid).is_some_and(|rows| rows.oid == ty));
-        known.map_or(BOOTSTRAP, |(ty, _)| state.owner(of_rows(ty.oid).unwrap_or(ty.oid)))
+        known.map_or(BOOTSTRAP, |(ty, _)| state.owner(relation_of_row_type(ty.oid).unwrap_or(ty.oid)))
     };
     if state.has_rights_of(role, owner(&types.from, from)) || state.has_rights_of(role, owner(&types.to, to)) {
         return Ok(());

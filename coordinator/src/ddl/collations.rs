@@ -118,7 +118,7 @@ impl Surroundings {
     fn columns_in(&self, collation: Collation) -> Vec<String> {
         let is_its = |of: Option<Collation>| of == Some(collation);
         let mut out = Vec::new();
-        for table in self.state.tables() {
+        for table in self.state.tables_mentioning(collation.definition().oid) {
             let columns = table.visible_columns().filter(|column| is_its(column.collation));
             out.extend(columns.map(|column| format!("column {} of table {}", column.name, table.name)));
             let indexes = self.state.indexes_of(table).filter(|index| index.columns.iter().any(|column| is_its(column.collation)));

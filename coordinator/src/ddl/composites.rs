@@ -70,7 +70,8 @@ pub(super) async fn alter(
             .filter(|_| around.state.user_type(ty.oid).is_some())
             .ok_or_else(|| Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a composite type", plain(name))))?;
         let mut definition = old.definition().clone();
-        let typed: Vec<Oid> = around.state.tables().filter(|table| table.of_type == Some(ty.oid)).map(|table| table.oid).collect();
+        let typed: Vec<Oid> =
+            around.state.tables_mentioning(ty.oid).filter(|table| table.of_type == Some(ty.oid)).map(|table| table.oid).collect();
         let mut in_order: Vec<&(AttributeChange, bool)> = changes.iter().collect();
         in_order.sort_by_key(|(change, _)| match change {
             AttributeChange::Drop { .. } => 0,

@@ -172,7 +172,7 @@ pub(super) fn range_of(around: &Surroundings, ty: &UserType) -> Option<Arc<UserT
 pub(super) fn dropped_with(around: &Surroundings, ty: &UserType) -> Vec<Change> {
     let Some(multirange) = multirange_of(around, ty) else { return Vec::new() };
 
-    let constructors = around.state.routines().filter(|routine| constructed(routine) == Some(ty.oid));
+    let constructors = around.state.routines_mentioning(ty.oid).filter(|routine| constructed(routine) == Some(ty.oid));
     constructors.map(|routine| Change::DropRoutine(routine.oid)).chain([Change::DropType(multirange.oid)]).collect()
 }
 

@@ -56,7 +56,7 @@ pub(super) async fn schema(session: &mut Session, name: &str, to: &str) -> Resul
         super::drop::refuse_system_schema_name(to)?;
         let renamed = Schema { name: to.to_owned(), ..Schema::clone(schema) };
         // Types are told with their schemas.
-        let types = state.all_user_types().filter(|ty| ty.schema == schema.oid).map(|ty| {
+        let types = state.types_in(schema.oid).map(|ty| {
             let mut ty = UserType::clone(ty);
             rename_definition(&renamed, &mut ty);
             Change::AlterType(ty)
@@ -120,16 +120,16 @@ pub(super) fn key_of(around: &Surroundings, name: &ObjectName) -> Result<Option<
         Some(schema) => vec![around.settings.schema_meant(&schema).to_owned()],
         None => around.settings.relation_schemas().map(str::to_owned).collect(),
     };
-    let schemas: Vec<Oid> = path.iter().filter_map(|s| around.state.schema_named(s)).map(|s| s.oid).collect();
-    let mut tables = around.state.tables().filter(|t| schemas.contains(&t.schema));
+    let schemas = path.iter().filter_map(|s| around.state.schema_named(s));
+    let mut tables = schemas.flat_map(|schema| around.state.tables_with_constraint(schema.oid, &name));
     Ok(tables.find_map(|t| t.uniques.iter().find(|u| u.name == name).map(|u| (Arc::clone(t), u.oid))))
 }
 
 /// Whether a schema has a relation of a name, be it the index that PostgreSQL has for a table's own key.
 pub(super) fn is_taken(state: &CatalogState, schema: Oid, name: &str) -> bool {
     let known = state.schema(schema).is_some_and(|schema| state.relation_named(&schema.name, name).is_some());
-    let is_key = |table: &Arc<Table>| table.schema == schema && table.uniques.iter().any(|unique| unique.name == name);
-    known || state.tables().any(is_key)
+    let is_key = |table: &Arc<Table>| table.uniques.iter().any(|unique| unique.name == name);
+    known || state.tables_with_constraint(schema, name).any(is_key)
 }
 
 /// 42P07 when a schema has a relation of the name.

@@ -199,8 +199,7 @@ async fn put(
 ) -> Result<Change, Report> {
     let (schema, name) = around.new_name(name, is_temporary)?;
     (routine.schema, routine.name) = (schema.oid, name);
-    let same_name = |known: &&Arc<Routine>| known.schema == routine.schema && known.name == routine.name;
-    let before = around.state.routines().filter(same_name).find(|known| known.takes_the_same(&routine));
+    let before = around.state.routines_named(routine.schema, &routine.name).find(|known| known.takes_the_same(&routine));
     routine.oid = match before {
         Some(known) if !or_replace => {
             let message = format!("function \"{}\" already exists with same argument types", known.name);
@@ -411,10 +410,9 @@ pub(super) fn find(around: &Surroundings, kind: RoutineWord, wanted: &RoutineNam
     for schema in schemas.into_iter().filter_map(|schema| around.state.schema_named(schema)) {
         let fits = |routine: &&Arc<Routine>| {
             let takes = |types: &Vec<RoutineType>| routine.inputs().map(|argument| &argument.ty).eq(types);
-            let has_types = types.as_ref().is_none_or(takes);
-            routine.schema == schema.oid && routine.name == name && has_types
+            types.as_ref().is_none_or(takes)
         };
-        let mut found = around.state.routines().filter(fits);
+        let mut found = around.state.routines_named(schema.oid, &name).filter(fits);
         match (found.next(), found.next()) {
             (Some(_), Some(_)) => {
                 return Err(Report::new(SqlState::AMBIGUOUS_FUNCTION, format!("{word} name \"{name}\" is not unique"))
@@ -468,9 +466,8 @@ fn altered(around: &Surroundings, routine: &Routine, change: &RoutineChange) -> 
         }
         RoutineChange::Options(options) => apply(&mut new, options),
     }
-    let is_taken =
-        |known: &Arc<Routine>| known.oid != new.oid && (known.schema, &known.name) == (new.schema, &new.name) && known.takes_the_same(&new);
-    if around.state.routines().any(is_taken) {
+    let is_taken = |known: &Arc<Routine>| known.oid != new.oid && known.takes_the_same(&new);
+    if around.state.routines_named(new.schema, &new.name).any(is_taken) {
         let schema = around.state.schema(new.schema).map(|schema| schema.name.clone()).unwrap_or_default();
         let message = format!("function {} already exists in schema \"{schema}\"", shown(&new));
         return Err(Report::new(SqlState::DUPLICATE_FUNCTION, message));

@@ -299,7 +299,7 @@ pub(super) fn drop_sequence(
             .with_hint(format!("You can drop column {column} of table {table} instead.")));
     }
     let mut dependents = Vec::new();
-    for table in around.state.tables() {
+    for table in around.state.tables_mentioning(sequence.oid) {
         let mut altered = Table::clone(table);
         let mut names = false;
         for column in &mut altered.columns {

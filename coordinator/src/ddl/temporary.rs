@@ -100,13 +100,18 @@ fn tables_of_commit(session: &Session) -> Vec<Arc<Table>> {
     let Some(name) = &session.temporary_schema else { return Vec::new() };
     let state = session.state();
     let Some(schema) = state.schema_named(name) else { return Vec::new() };
-    state.tables().filter(|table| table.schema == schema.oid && table.on_commit.is_some()).cloned().collect()
+    state.tables_in(schema.oid).filter(|table| table.on_commit.is_some()).cloned().collect()
 }
 
 /// Notes that the transaction has something to do behind its commit, when one of the tables that a statement writes says so; `None`: any.
 pub(crate) fn note_work(session: &mut Session, written: Option<&[Oid]>) {
-    let tables = tables_of_commit(session);
-    session.temporary_work |= tables.iter().any(|table| written.is_none_or(|written| written.contains(&table.oid)));
+    session.temporary_work |= match written {
+        Some(written) => {
+            let state = session.state();
+            written.iter().any(|oid| state.table(*oid).is_some_and(|table| table.on_commit.is_some()) && is_own(session, *oid))
+        }
+        None => !tables_of_commit(session).is_empty(),
+    };
 }
 
 /// Does what ON COMMIT says, when a transaction has ended.
@@ -145,17 +150,12 @@ pub(crate) async fn discard(session: &mut Session) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
         let state = session.state();
         let Some(schema) = state.schema_named(&name) else { return Ok(()) };
-        let changes: Vec<Change> = routines_of(&state, schema.oid).chain(state.emptied(schema.oid)).collect();
+        let changes = state.emptied(schema.oid);
         if changes.is_empty() || propose(session, state.version(), &changes).await?.is_some() {
             return Ok(());
         }
     }
     Err(too_many_attempts())
-}
-
-/// What drops the functions of a schema.
-fn routines_of(state: &CatalogState, schema: Oid) -> impl Iterator<Item = Change> {
-    state.routines().filter(move |routine| routine.schema == schema).map(|routine| Change::DropRoutine(routine.oid))
 }
 
 /// Drops the temporary objects of this coordinator's sessions that have ended.
@@ -167,8 +167,6 @@ pub(crate) async fn drop_abandoned(coordinator: &Coordinator) {
         if changes.is_empty() {
             return;
         }
-        let schemas = changes.iter().filter_map(|change| if let Change::DropSchema(schema) = change { Some(*schema) } else { None });
-        let changes: Vec<Change> = schemas.flat_map(|schema| routines_of(&state, schema)).chain(changes.iter().cloned()).collect();
         match coordinator.propose(state.version(), &changes).await {
             Ok(_) => return,
             Err(error) if error.retryable => {}

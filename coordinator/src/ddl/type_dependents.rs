@@ -187,7 +187,7 @@ impl Surroundings {
     fn direct_dependents(&self, named: Oid, gone: &[Oid]) -> Vec<Object> {
         let is_it = |ty: SqlType| ty.oid() == named;
         let mut out = Vec::new();
-        for other in self.state.all_user_types() {
+        for other in self.state.types_mentioning(named) {
             match &other.kind {
                 UserTypeKind::Domain(domain) if is_it(domain.base) => out.push(Object::Type(Arc::clone(other))),
                 UserTypeKind::Composite(of) => {
@@ -198,7 +198,7 @@ impl Surroundings {
                 UserTypeKind::Domain(_) | UserTypeKind::Enum(_) | UserTypeKind::Range(_) | UserTypeKind::Multirange(_) => {}
             }
         }
-        for table in self.state.tables().filter(|table| !gone.contains(&table.oid)) {
+        for table in self.state.tables_mentioning(named).filter(|table| !gone.contains(&table.oid)) {
             if table.of_type == Some(named) {
                 out.push(Object::Table(Arc::clone(table)));
                 continue;
@@ -206,10 +206,10 @@ impl Surroundings {
             let columns = table.visible_columns().filter(|column| is_it(column.ty));
             out.extend(columns.map(|column| Object::Column(Arc::clone(table), column.attnum)));
         }
-        let views = self.state.views().filter(|view| !gone.contains(&view.oid) && uses(&view.query.text, named));
+        let views = self.state.views_mentioning(named).filter(|view| !gone.contains(&view.oid) && uses(&view.query.text, named));
         out.extend(views.map(|view| Object::View(Arc::clone(view), view::described(self, view.oid))));
         let names_it = |ty: &RoutineType| matches!(ty, RoutineType::Value(ty) if is_it(*ty));
-        for routine in self.state.routines().filter(|routine| constructed(routine).is_none()) {
+        for routine in self.state.routines_mentioning(named).filter(|routine| constructed(routine).is_none()) {
             if names_it(&routine.result) || routine.arguments.iter().any(|argument| names_it(&argument.ty)) {
                 out.push(Object::Routine(Arc::clone(routine)));
             }

@@ -1,6 +1,5 @@
 //! What the binder knows of a routine: how it is called and what it gives.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use catalog::operators::{CastMethod, Operator};
@@ -18,11 +17,21 @@ use crate::system_views::function_name;
 
 /// All of a catalog but triggers' functions, which nobody calls; with the operators and casts that are made of functions.
 pub(crate) fn all(state: &CatalogState) -> Routines {
-    let called = |routine: &&Arc<Routine>| !is_trigger(routine);
+    with_changed(Routines::default(), state, state.routines().map(|routine| routine.oid))
+}
+
+/// The same, given those of another state.
+pub(crate) fn updated(routines: &Routines, old: &CatalogState, state: &CatalogState) -> Routines {
+    with_changed(routines.clone(), state, state.changed_routines(old))
+}
+
+fn with_changed(mut routines: Routines, state: &CatalogState, changed: impl IntoIterator<Item = Oid>) -> Routines {
     let schema_name = |oid: Oid| state.schema(oid).map(|schema| schema.name.clone()).unwrap_or_default();
-    let by_oid: HashMap<Oid, Arc<Callable>> =
-        state.routines().filter(called).map(|routine| (routine.oid, Arc::new(signature(routine, schema_name(routine.schema))))).collect();
-    let callee = |oid: Oid| match by_oid.get(&oid) {
+    for oid in changed {
+        let routine = state.routine(oid).filter(|routine| !is_trigger(routine));
+        routines.set(oid, routine.map(|routine| signature(routine, schema_name(routine.schema))));
+    }
+    let callee = |oid: Oid| match routines.by_oid(oid) {
         Some(routine) => Some(Callee::Routine(Arc::clone(routine))),
         None => function_name(oid).map(|name| Callee::BuiltIn(name.to_owned())),
     };
@@ -45,14 +54,12 @@ pub(crate) fn all(state: &CatalogState) -> Routines {
     });
     let casts = MadeCasts::new(casts.chain(of_typed_tables(state)));
     let operators: Vec<_> = operators.collect();
-    let mut routines: Vec<Arc<Callable>> = by_oid.into_values().collect();
-    routines.sort_by_key(|routine| routine.oid);
-    Routines::new(routines, operators, casts)
+    routines.with_operators(operators, casts)
 }
 
 /// The rows of a table that was made of a type are that type's.
 fn of_typed_tables(state: &CatalogState) -> impl Iterator<Item = MadeCast> + '_ {
-    state.tables().filter_map(|table| {
+    state.typed_tables().filter_map(|table| {
         let to = state.user_type(table.of_type?)?.value_type();
         let from = state.user_types().of_relation(table.oid)?.value_type();
         Some(MadeCast { from, to, context: CastContext::Implicit, method: Method::Relabel })
