@@ -1,26 +1,35 @@
-//! A group's base: one redb file with everything that checkpoints have folded.
+//! A group's base: one redb file with everything that checkpoints have flushed.
 //!
 //! Five tables: `versions` (see [`crate::version`]), `metadata` (what [`crate::Record::Metadata`] wrote last), `tagged` (how many tagged versions of each
 //! transaction are in `versions`), `stale` (keys that have versions which no snapshot needs once the oldest snapshot has passed a timestamp) and
-//! `state` (the applied log position and the newest timestamp). They change together, in the transactions of a fold.
+//! `state` (the applied log position and some other numbers). They change together, in the transactions of a flush.
 //!
-//! Readers share one read transaction per published [`BaseView`], and the columns that they made of it ([`crate::column_cache`]).
+//! Readers share one read transaction per published [`BaseView`], and the columns that they made of it ([`crate::column_cache`]). A view keeps its
+//! file open, also when the base has been reopened or rewritten since. [`page_file`] has the layout on disk.
 
-use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::ops::Bound;
+use std::path::Path;
+use std::sync::{Arc, Weak};
 
-use common::ids::{GroupId, LogPosition, RelationId, Timestamp};
+use common::ids::{GroupId, LogPosition, RelationId, Timestamp, TransactionId};
 use parking_lot::Mutex;
-use redb::{
-    Builder, Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTableMetadata, StorageBackend, TableDefinition,
-    WriteTransaction,
-};
+use redb::{Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTableMetadata, TableDefinition, WriteTransaction};
 
 use crate::column_cache::{Blocks, ColumnCache, Survivors};
-use crate::disk::{Disk, DiskFile};
 use crate::error::StorageError;
 use crate::version::{KeyBuffer, VersionKey};
+
+mod copy;
+mod files;
+pub(crate) mod header;
+mod page_file;
+mod run;
+mod unwind;
+
+pub(crate) use files::BaseFiles;
+use page_file::PageFile;
+pub(crate) use run::{RUN_BYTES, Run};
+pub(crate) use unwind::guarded;
 
 pub(crate) const VERSIONS: TableDefinition<'static, VersionKey, &'static [u8]> = TableDefinition::new("versions");
 pub(crate) const METADATA: TableDefinition<'static, &'static [u8], &'static [u8]> = TableDefinition::new("metadata");
@@ -32,29 +41,42 @@ pub(crate) const STATE: TableDefinition<'static, &'static str, u64> = TableDefin
 pub(crate) const APPLIED: &str = "applied";
 /// The newest timestamp of any version, in [`STATE`].
 pub(crate) const NEWEST: &str = "newest";
-
-/// What the bases of an engine keep in memory.
-#[derive(Debug)]
-pub(crate) struct Caches {
-    /// The page cache of each base.
-    pub(crate) page_bytes: usize,
-    /// The columns of all bases.
-    pub(crate) columns: Arc<ColumnCache>,
-}
+/// Versions that only snapshots below this timestamp see may be gone, in [`STATE`].
+pub(crate) const OLDEST: &str = "oldest";
+/// Bytes of the versions that were removed since the file was written, in [`STATE`].
+pub(crate) const REMOVED: &str = "removed";
+/// The part of [`REMOVED`] that was in dropped ranges, in [`STATE`].
+pub(crate) const DROPPED: &str = "dropped";
 
 /// A base file, open.
 #[derive(Debug)]
 pub(crate) struct Base {
     pub(crate) group: GroupId,
-    database: Database,
+    pub(crate) path: Arc<Path>,
+    instance: Arc<Instance>,
+    /// Earlier openings of the same file. This one does not know their readers, so it must not write while there are any.
+    superseded: Vec<Weak<Instance>>,
     columns: Arc<ColumnCache>,
     /// Those of the newest state; none while that changes.
     blocks: Mutex<Arc<Blocks>>,
 }
 
-/// The base as of one moment, for readers.
+/// One opening of a file by redb.
+#[derive(Debug)]
+struct Instance {
+    file: Arc<PageFile>,
+    database: Database,
+}
+
+impl Drop for Instance {
+    fn drop(&mut self) {
+        self.file.close();
+    }
+}
+
+/// The base as of one moment, for readers. Its pages are read inside [`guarded`].
 pub(crate) struct BaseView {
-    pub(crate) group: GroupId,
+    pub(crate) path: Arc<Path>,
     pub(crate) versions: ReadOnlyTable<VersionKey, &'static [u8]>,
     /// No version is newer.
     pub(crate) newest: Timestamp,
@@ -62,119 +84,102 @@ pub(crate) struct BaseView {
     pub(crate) has_tags: bool,
     /// What scans have made columns of.
     pub(crate) blocks: Arc<Blocks>,
+    _instance: Arc<Instance>,
 }
 
 impl std::fmt::Debug for BaseView {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("BaseView").field("group", &self.group).field("newest", &self.newest).finish_non_exhaustive()
+        f.debug_struct("BaseView").field("path", &self.path).field("newest", &self.newest).finish_non_exhaustive()
     }
 }
 
-/// What an opened base says about itself.
-#[derive(Debug, Default)]
+/// What the table [`STATE`] says.
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct BaseState {
     pub(crate) applied: LogPosition,
-    pub(crate) metadata: Vec<(Vec<u8>, Vec<u8>)>,
-    pub(crate) tagged: Vec<(u64, u64)>,
+    pub(crate) newest: Timestamp,
+    pub(crate) oldest: Timestamp,
+    pub(crate) removed: u64,
+    pub(crate) dropped: u64,
 }
 
-/// Our files under redb.
-#[derive(Debug)]
-struct Backend(Arc<dyn DiskFile>);
-
-impl StorageBackend for Backend {
-    fn len(&self) -> io::Result<u64> {
-        self.0.len()
-    }
-
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.0.read_at(out, offset)
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
-    }
-
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.write_at(data, offset)
-    }
-}
-
-/// The file of a group.
-pub(crate) fn path(directory: &Path, group: GroupId) -> PathBuf {
-    directory.join(format!("{group}.redb"))
-}
-
-/// The group of a file's name.
-pub(crate) fn parse_name(name: &str) -> Option<GroupId> {
-    name.strip_suffix(".redb")?.parse().ok().map(GroupId)
-}
+/// Keys and values.
+pub(crate) type Metadata = Vec<(Vec<u8>, Vec<u8>)>;
 
 impl Base {
-    /// Opens the file of a group.
-    pub(crate) fn open(disk: &dyn Disk, directory: &Path, group: GroupId, caches: &Caches) -> Result<Self, StorageError> {
-        let path = path(directory, group);
-        let file = disk.open(&path).map_err(StorageError::io("open", &path))?;
-        Self::of_file(file, group, caches)
+    fn new(group: GroupId, instance: Instance, columns: &Arc<ColumnCache>) -> Self {
+        let (path, blocks) = (Arc::clone(&instance.file.path), Mutex::new(Arc::new(Blocks::new(columns))));
+        Self { group, path, instance: Arc::new(instance), superseded: Vec::new(), columns: Arc::clone(columns), blocks }
     }
 
-    fn of_file(file: Arc<dyn DiskFile>, group: GroupId, caches: &Caches) -> Result<Self, StorageError> {
-        let mut builder = Builder::new();
-        let database = builder.set_cache_size(caches.page_bytes).create_with_backend(Backend(file)).map_err(StorageError::base(group))?;
-        let columns = Arc::clone(&caches.columns);
-        let blocks = Mutex::new(Arc::new(Blocks::new(&columns)));
-        Ok(Self { group, database, columns, blocks })
+    /// Goes on with another opening of the same file. A commit that had failed may be part of it, so no columns are kept.
+    fn supersede(&mut self, instance: Instance) {
+        self.superseded.retain(|instance| instance.strong_count() > 0);
+        self.superseded.push(Arc::downgrade(&std::mem::replace(&mut self.instance, Arc::new(instance))));
+        drop(self.take_blocks());
     }
 
-    /// Makes the file of a group: under another name first, so that a half-made one is never met.
-    pub(crate) fn create(disk: &dyn Disk, directory: &Path, group: GroupId, caches: &Caches) -> Result<Self, StorageError> {
-        let path = path(directory, group);
-        let new = path.with_extension("redb.new");
-        let file = disk.create(&new).map_err(StorageError::io("create", &new))?;
-        let base = Self::of_file(file, group, caches)?;
-        let transaction = base.begin()?;
-        base.open_tables(&transaction)?;
-        base.commit(transaction)?;
-        disk.rename(&new, &path).map_err(StorageError::io("rename", &new))?;
-        disk.sync_dir(directory).map_err(StorageError::io("sync", directory))?;
-        Ok(base)
+    /// Fails if the file must be reopened before it can be written.
+    pub(crate) fn check(&self) -> Result<(), StorageError> {
+        self.instance.file.check()
     }
 
-    fn open_tables(&self, transaction: &WriteTransaction) -> Result<(), StorageError> {
-        transaction.open_table(VERSIONS).map_err(StorageError::base(self.group))?;
-        transaction.open_table(METADATA).map_err(StorageError::base(self.group))?;
-        transaction.open_table(TAGGED).map_err(StorageError::base(self.group))?;
-        transaction.open_table(STALE).map_err(StorageError::base(self.group))?;
-        transaction.open_table(STATE).map_err(StorageError::base(self.group))?;
-        Ok(())
+    /// Whether somebody still reads an earlier opening of the file.
+    pub(crate) fn has_earlier_readers(&self) -> bool {
+        self.superseded.iter().any(|instance| instance.strong_count() > 0)
+    }
+
+    /// A number that grows with each commit, as far as it is durable.
+    pub(crate) fn sequence(&self) -> Result<u64, StorageError> {
+        self.check().map(|()| self.instance.file.sequence())
+    }
+
+    /// The disk space of the file.
+    pub(crate) fn allocated(&self) -> Result<u64, StorageError> {
+        self.instance.file.file.allocated().map_err(StorageError::io("read", &self.path))
+    }
+
+    /// Fills a new file with empty tables.
+    pub(crate) fn initialize(&self) -> Result<(), StorageError> {
+        let (transaction, path) = (self.begin()?, &*self.path);
+        transaction.open_table(VERSIONS).map_err(StorageError::base(path))?;
+        transaction.open_table(METADATA).map_err(StorageError::base(path))?;
+        transaction.open_table(TAGGED).map_err(StorageError::base(path))?;
+        transaction.open_table(STALE).map_err(StorageError::base(path))?;
+        transaction.open_table(STATE).map_err(StorageError::base(path))?;
+        self.commit(transaction)
     }
 
     /// Begins a durable transaction, after which the file opens fast even after a crash.
     pub(crate) fn begin(&self) -> Result<WriteTransaction, StorageError> {
-        let mut transaction = self.database.begin_write().map_err(StorageError::base(self.group))?;
+        assert!(!self.has_earlier_readers(), "pages that readers of {} need could be overwritten", self.path.display());
+        self.check()?;
+        let mut transaction = self.instance.database.begin_write().map_err(StorageError::base(&self.path))?;
         transaction.set_durability(Durability::Immediate).expect("no savepoint forbids it");
         transaction.set_quick_repair(true);
         Ok(transaction)
     }
 
     pub(crate) fn commit(&self, transaction: WriteTransaction) -> Result<(), StorageError> {
-        transaction.commit().map_err(StorageError::base(self.group))
+        self.check()?;
+        if let Err(error) = transaction.commit() {
+            self.instance.file.detach();
+            return Err(StorageError::base(&self.path)(error));
+        }
+        self.check()
     }
 
     /// The base as it is now.
     pub(crate) fn view(&self) -> Result<BaseView, StorageError> {
-        let group = self.group;
-        let transaction = self.database.begin_read().map_err(StorageError::base(group))?;
-        let versions = transaction.open_table(VERSIONS).map_err(StorageError::base(group))?;
-        let state = transaction.open_table(STATE).map_err(StorageError::base(group))?;
-        let newest = state.get(NEWEST).map_err(StorageError::base(group))?.map_or(0, |value| value.value());
-        let tagged = transaction.open_table(TAGGED).map_err(StorageError::base(group))?;
-        let has_tags = !tagged.is_empty().map_err(StorageError::base(group))?;
-        Ok(BaseView { group, versions, newest: Timestamp(newest), has_tags, blocks: Arc::clone(&self.blocks.lock()) })
+        let (path, newest) = (&*self.path, self.state()?.newest);
+        guarded(|| {
+            let transaction = self.instance.database.begin_read().map_err(StorageError::base(path))?;
+            let versions = transaction.open_table(VERSIONS).map_err(StorageError::base(path))?;
+            let tagged = transaction.open_table(TAGGED).map_err(StorageError::base(path))?;
+            let has_tags = !tagged.is_empty().map_err(StorageError::base(path))?;
+            let blocks = Arc::clone(&self.blocks.lock());
+            Ok(BaseView { path: Arc::clone(&self.path), versions, newest, has_tags, blocks, _instance: Arc::clone(&self.instance) })
+        })
     }
 
     /// Begins a change of the rows: the columns that may outlive it. Until [`Self::keep_blocks`], new views begin without any.
@@ -187,34 +192,61 @@ impl Base {
         *self.blocks.lock() = Arc::new(Blocks::of(&self.columns, survivors));
     }
 
-    /// Reads what recovery needs.
+    /// Runs `read` on a table as it is now.
+    fn read<K: redb::Key + 'static, V: redb::Value + 'static, T>(
+        &self,
+        table: TableDefinition<'static, K, V>,
+        read: impl FnOnce(ReadOnlyTable<K, V>) -> Result<T, redb::StorageError>,
+    ) -> Result<T, StorageError> {
+        guarded(|| {
+            let transaction = self.instance.database.begin_read().map_err(StorageError::base(&self.path))?;
+            read(transaction.open_table(table).map_err(StorageError::base(&self.path))?).map_err(StorageError::base(&self.path))
+        })
+    }
+
     pub(crate) fn state(&self) -> Result<BaseState, StorageError> {
-        let group = self.group;
-        let transaction = self.database.begin_read().map_err(StorageError::base(group))?;
-        let mut state = BaseState::default();
-        let table = transaction.open_table(STATE).map_err(StorageError::base(group))?;
-        state.applied = LogPosition(table.get(APPLIED).map_err(StorageError::base(group))?.map_or(0, |value| value.value()));
-        let table = transaction.open_table(METADATA).map_err(StorageError::base(group))?;
-        for entry in table.range::<&[u8]>(..).map_err(StorageError::base(group))? {
-            let (key, value) = entry.map_err(StorageError::base(group))?;
-            state.metadata.push((key.value().to_vec(), value.value().to_vec()));
+        self.read(STATE, |table| {
+            let number = |key: &'static str| table.get(key).map(|value| value.map_or(0, |value| value.value()));
+            let (applied, newest, oldest) = (LogPosition(number(APPLIED)?), Timestamp(number(NEWEST)?), Timestamp(number(OLDEST)?));
+            Ok(BaseState { applied, newest, oldest, removed: number(REMOVED)?, dropped: number(DROPPED)? })
+        })
+    }
+
+    pub(crate) fn metadata(&self) -> Result<Metadata, StorageError> {
+        self.read(METADATA, |table| {
+            table.range::<&[u8]>(..)?.map(|entry| entry.map(|(key, value)| (key.value().to_vec(), value.value().to_vec()))).collect()
+        })
+    }
+
+    /// The transactions that have tagged versions here.
+    pub(crate) fn tagged(&self) -> Result<Vec<TransactionId>, StorageError> {
+        self.read(TAGGED, |table| table.range::<u64>(..)?.map(|entry| entry.map(|(id, _)| TransactionId(id.value()))).collect())
+    }
+
+    /// Changes a number in [`STATE`].
+    pub(crate) fn update(
+        &self,
+        transaction: &WriteTransaction,
+        key: &'static str,
+        change: impl FnOnce(u64) -> u64,
+    ) -> Result<(), StorageError> {
+        let mut state = transaction.open_table(STATE).map_err(StorageError::base(&self.path))?;
+        let before = redb::ReadableTable::get(&state, key).map_err(StorageError::base(&self.path))?.map_or(0, |value| value.value());
+        let after = change(before);
+        if after != before {
+            state.insert(key, after).map_err(StorageError::base(&self.path))?;
         }
-        let table = transaction.open_table(TAGGED).map_err(StorageError::base(group))?;
-        for entry in table.range::<u64>(..).map_err(StorageError::base(group))? {
-            let (id, count) = entry.map_err(StorageError::base(group))?;
-            state.tagged.push((id.value(), count.value()));
-        }
-        Ok(state)
+        Ok(())
     }
 }
 
 /// The bounds of a range of keys as base keys: all versions of `lo` up to and without all versions of `hi`.
-pub(crate) fn bounds(relation: RelationId, lo: &[u8], hi: Option<&[u8]>) -> (KeyBuffer, std::ops::Bound<KeyBuffer>) {
+pub(crate) fn bounds(relation: RelationId, lo: &[u8], hi: Option<&[u8]>) -> (KeyBuffer, Bound<KeyBuffer>) {
     let lower = VersionKey::encode(relation, lo, Timestamp::MAX);
     let upper = match (hi, relation.0.checked_add(1)) {
-        (Some(hi), _) => std::ops::Bound::Excluded(VersionKey::encode(relation, hi, Timestamp::MAX)),
-        (None, Some(next)) => std::ops::Bound::Excluded(VersionKey::encode(RelationId(next), &[], Timestamp::MAX)),
-        (None, None) => std::ops::Bound::Unbounded,
+        (Some(hi), _) => Bound::Excluded(VersionKey::encode(relation, hi, Timestamp::MAX)),
+        (None, Some(next)) => Bound::Excluded(VersionKey::encode(RelationId(next), &[], Timestamp::MAX)),
+        (None, None) => Bound::Unbounded,
     };
     (lower, upper)
 }
@@ -222,6 +254,23 @@ pub(crate) fn bounds(relation: RelationId, lo: &[u8], hi: Option<&[u8]>) -> (Key
 impl BaseView {
     /// How many versions there are.
     pub(crate) fn len(&self) -> Result<u64, StorageError> {
-        self.versions.len().map_err(StorageError::base(self.group))
+        self.versions.len().map_err(StorageError::base(&self.path))
+    }
+
+    /// The size of the versions in a range of keys; counting stops at `limit`.
+    pub(crate) fn bytes_in(&self, relation: RelationId, lo: &[u8], hi: Option<&[u8]>, limit: usize) -> Result<usize, StorageError> {
+        let (lower, upper) = bounds(relation, lo, hi);
+        guarded(|| {
+            let bounds = (Bound::Included(&*lower), upper.as_ref().map(|upper| &**upper));
+            let mut bytes = 0;
+            for version in self.versions.range::<&[u8]>(bounds).map_err(StorageError::base(&self.path))? {
+                let (key, content) = version.map_err(StorageError::base(&self.path))?;
+                bytes += key.value().len() + content.value().len();
+                if bytes >= limit {
+                    break;
+                }
+            }
+            Ok(bytes)
+        })
     }
 }

@@ -4,15 +4,25 @@
 //! after `sync_dir` of its directory.
 
 use std::fmt::Debug;
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
 mod fault;
+mod read_only;
 
 pub use fault::{FaultDisk, FaultPoint};
+pub(crate) use read_only::ReadOnlyDisk;
+
+/// Only the owner may use the directories and files that are created.
+const DIRECTORY_MODE: u32 = 0o700;
+const FILE_MODE: u32 = 0o600;
+/// Zeros are written in pieces of this size.
+const ZEROS_BYTES: u64 = 1 << 20;
+/// The unit in which the operating system counts a file's blocks.
+const BLOCK_BYTES: u64 = 512;
 
 /// An open file. All calls take offsets, so that threads can share it.
 pub trait DiskFile: Send + Sync + Debug {
@@ -30,6 +40,30 @@ pub trait DiskFile: Send + Sync + Debug {
     }
     /// Cuts the file or extends it by zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
+    /// Writes `len` zeros.
+    fn write_zeros(&self, offset: u64, len: u64) -> io::Result<()> {
+        let zeros = vec![0; len.min(ZEROS_BYTES) as usize];
+        (0..len).step_by(ZEROS_BYTES as usize).try_for_each(|at| self.write_at(&zeros[..(len - at).min(ZEROS_BYTES) as usize], offset + at))
+    }
+    /// The disk space that the file takes: less than its length if it has holes.
+    fn allocated(&self) -> io::Result<u64> {
+        self.len()
+    }
+    /// Takes disk space for the first `len` bytes of a file whose contents do not matter.
+    fn allocate(&self, len: u64) -> io::Result<()> {
+        self.write_zeros(0, len)
+    }
+    /// Returns the disk space of a range to the file system; the range then reads as zeros.
+    fn punch_hole(&self, _offset: u64, _len: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
+
+/// The size of a file system, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DiskSpace {
+    pub capacity: u64,
+    pub available: u64,
 }
 
 /// A file system.
@@ -52,6 +86,10 @@ pub trait Disk: Send + Sync + Debug {
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
     /// Makes an empty file, if it is not there, and locks it against other processes; `None` when another one has it.
     fn lock(&self, path: &Path) -> io::Result<Option<DirectoryLock>>;
+    /// The size of the file system that a directory is in, if that is known.
+    fn space(&self, _directory: &Path) -> Option<DiskSpace> {
+        None
+    }
 }
 
 /// A lock that goes when it is dropped.
@@ -81,6 +119,24 @@ impl DiskFile for File {
     fn set_len(&self, len: u64) -> io::Result<()> {
         File::set_len(self, len)
     }
+
+    fn allocated(&self) -> io::Result<u64> {
+        Ok(self.metadata()?.blocks() * BLOCK_BYTES)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn allocate(&self, len: u64) -> io::Result<()> {
+        match rustix::fs::fallocate(self, rustix::fs::FallocateFlags::empty(), 0, len) {
+            Err(rustix::io::Errno::OPNOTSUPP) => self.write_zeros(0, len),
+            result => Ok(result?),
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        use rustix::fs::FallocateFlags;
+        Ok(rustix::fs::fallocate(self, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, len)?)
+    }
 }
 
 impl Disk for RealDisk {
@@ -89,7 +145,7 @@ impl Disk for RealDisk {
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(Arc::new(OpenOptions::new().read(true).write(true).create(true).truncate(true).open(path)?))
+        Ok(Arc::new(OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(FILE_MODE).open(path)?))
     }
 
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
@@ -114,7 +170,7 @@ impl Disk for RealDisk {
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        fs::create_dir_all(path)
+        DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(path)
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
@@ -122,11 +178,22 @@ impl Disk for RealDisk {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<DirectoryLock>> {
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
-        match file.try_lock() {
-            Ok(()) => Ok(Some(Box::new(file))),
-            Err(TryLockError::WouldBlock) => Ok(None),
-            Err(TryLockError::Error(error)) => Err(error),
-        }
+        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(FILE_MODE).open(path)?;
+        held(file.try_lock(), file)
+    }
+
+    fn space(&self, directory: &Path) -> Option<DiskSpace> {
+        let sizes = rustix::fs::statvfs(directory).ok().filter(|sizes| sizes.f_blocks > 0)?;
+        let bytes = |blocks: u64| blocks.saturating_mul(sizes.f_frsize);
+        Some(DiskSpace { capacity: bytes(sizes.f_blocks), available: bytes(sizes.f_bavail) })
+    }
+}
+
+/// The lock that an attempt to lock `file` has got.
+fn held(attempt: Result<(), TryLockError>, file: File) -> io::Result<Option<DirectoryLock>> {
+    match attempt {
+        Ok(()) => Ok(Some(Box::new(file))),
+        Err(TryLockError::WouldBlock) => Ok(None),
+        Err(TryLockError::Error(error)) => Err(error),
     }
 }

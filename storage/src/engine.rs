@@ -1,12 +1,6 @@
 //! The engine: a directory with a log and bases, opened by one process at a time.
 //!
-//! ```text
-//! FORMAT            magic and version
-//! LOCK              held exclusively while an engine is open
-//! CHECKPOINT        where recovery begins
-//! log/<position>.seg
-//! base/<group>.redb
-//! ```
+//! The module `directory` lists its files.
 //!
 //! One mutex serialises the writing and applying of frames. Durable frames are synced between the two, without that mutex but under one of their own, so
 //! that provisional writes go on meanwhile. Checkpoints run on a thread of the engine's own and hold both mutexes only to freeze the memtables, when
@@ -24,66 +18,31 @@ use bytes::Bytes;
 use common::ids::{GroupId, LogPosition, RelationId, Timestamp, TransactionId, WorkerId};
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 
-use crate::base::Caches;
+use crate::base::BaseFiles;
 use crate::checkpoint::Checkpointer;
 use crate::codec;
-use crate::disk::{DirectoryLock, Disk, RealDisk};
+use crate::disk::{DirectoryLock, Disk};
 use crate::error::StorageError;
 use crate::log::{LogFiles, LogWriter};
 use crate::memtable::Dropped;
 use crate::record::{Frame, Record, TransactionState};
+use crate::space::{Demand, Space};
 use crate::transactions::TransactionTable;
 use crate::view::{Layers, View};
+use crate::witness::Witness;
 
-/// A checkpoint begins when the log has grown by this much since the last.
-const LOG_BYTES_PER_CHECKPOINT: u64 = 192 << 20;
+mod background;
+mod options;
+
+pub(crate) use background::Control;
+pub use options::EngineOptions;
+
 /// Memtables of less than this part of their limit are not folded before their time.
 const WORTH_FOLDING: usize = 8;
-/// How long the thread waits after a failed checkpoint, and between sweeps of stale keys.
-const PAUSE: Duration = Duration::from_secs(1);
 /// Frames of more than this are not appended [at once](Engine::append_at_once).
 const SHORT_BYTES: usize = 64 << 10;
 /// How long an append at once waits for others.
 const SHORT_WAIT: Duration = Duration::from_micros(200);
-/// How long an append waits for room before it looks at the checkpoints' state again.
-const ROOM_WAIT: Duration = Duration::from_millis(100);
-
-/// How to open an engine.
-#[derive(Clone, Debug)]
-pub struct EngineOptions {
-    /// The data directory; made if it is not there.
-    pub dir: PathBuf,
-    /// How many groups there are.
-    pub groups: u32,
-    /// The size of a log segment.
-    pub segment_bytes: u64,
-    /// All memtables together may be this large before a checkpoint begins.
-    pub memtable_bytes_max: usize,
-    /// The page cache of each group's base file.
-    pub base_cache_bytes: usize,
-    /// All columns that scans leave in memory.
-    pub column_cache_bytes: usize,
-    /// Rows that scans make columns of at a time.
-    pub column_block_rows: usize,
-    /// Where the files are.
-    pub disk: Arc<dyn Disk>,
-}
-
-impl EngineOptions {
-    /// The defaults: 8 groups, segments of 64 MiB, memtables of 96 MiB, page caches of 96 MiB, columns of 192 MiB.
-    pub fn new(dir: impl Into<PathBuf>) -> Self {
-        Self {
-            dir: dir.into(),
-            groups: 8,
-            segment_bytes: 64 << 20,
-            memtable_bytes_max: 96 << 20,
-            base_cache_bytes: 96 << 20,
-            column_cache_bytes: 192 << 20,
-            column_block_rows: 8_192,
-            disk: Arc::new(RealDisk),
-        }
-    }
-}
 
 /// A transaction that was not decided when the engine was opened.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -119,43 +78,13 @@ pub(crate) struct Group {
     pub(crate) metadata: RwLock<BTreeMap<Bytes, Bytes>>,
 }
 
-/// What the checkpoint thread is told.
-#[derive(Debug, Default)]
-pub(crate) struct Control {
-    wanted: bool,
-    trim: bool,
-    stop: bool,
-    /// Why the last checkpoint failed.
-    failure: Option<String>,
-}
-
-/// What the checkpoint thread does next.
-enum Task {
-    Checkpoint,
-    TrimLog,
-    Sweep,
-}
-
-impl Control {
-    /// `None` at the end.
-    fn next_task(&mut self) -> Option<Task> {
-        if self.stop {
-            return None;
-        }
-        Some(match (std::mem::take(&mut self.wanted), std::mem::take(&mut self.trim)) {
-            (true, _) => Task::Checkpoint,
-            (false, true) => Task::TrimLog,
-            (false, false) => Task::Sweep,
-        })
-    }
-}
-
 /// Everything that the engine and its thread share. Locks are taken in the order checkpointer, syncing, append, control.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) directory: PathBuf,
-    pub(crate) base_directory: PathBuf,
-    pub(crate) caches: Caches,
+    pub(crate) bases: BaseFiles,
+    pub(crate) space: Arc<Space>,
+    pub(crate) witness: Witness,
     pub(crate) memtable_bytes_max: usize,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) groups: Vec<Group>,
@@ -232,100 +161,6 @@ impl Shared {
         };
         self.active_bytes.fetch_add(grown, Ordering::AcqRel);
     }
-
-    /// How much the log has grown since the last freeze.
-    fn log_growth(&self) -> u64 {
-        self.files.end().0.saturating_sub(self.frozen_end.load(Ordering::Acquire))
-    }
-
-    fn wants_checkpoint(&self) -> bool {
-        self.active_bytes.load(Ordering::Acquire) > self.memtable_bytes_max || self.log_growth() > LOG_BYTES_PER_CHECKPOINT
-    }
-
-    fn is_full(&self) -> bool {
-        self.active_bytes.load(Ordering::Acquire) > 2 * self.memtable_bytes_max || self.log_growth() > 2 * LOG_BYTES_PER_CHECKPOINT
-    }
-
-    /// Wakes the thread; without one its work is done here and now.
-    fn wake(&self, tell: impl FnOnce(&mut Control)) {
-        tell(&mut self.control.lock());
-        if self.has_thread {
-            self.work.notify_one();
-            return;
-        }
-        loop {
-            let next = self.control.lock().next_task();
-            let Some(task) = next.filter(|task| !matches!(task, Task::Sweep)) else { return };
-            let failure = self.do_task(task, false).err();
-            self.control.lock().failure = failure;
-        }
-    }
-
-    /// Waits until memory for new rows is there.
-    fn wait_for_room(&self) -> Result<(), StorageError> {
-        while self.is_full() {
-            let mut control = self.control.lock();
-            if control.stop || self.shut.load(Ordering::Acquire) {
-                return Err(StorageError::ShutDown);
-            }
-            if let Some(cause) = &control.failure {
-                return Err(StorageError::CheckpointFailing { cause: cause.clone() });
-            }
-            control.wanted = true;
-            self.work.notify_one();
-            self.room.wait_for(&mut control, ROOM_WAIT);
-        }
-        Ok(())
-    }
-
-    /// Answers whether stale keys are left to sweep, or why it failed.
-    fn do_task(&self, task: Task, more_stale: bool) -> Result<bool, String> {
-        let result = match task {
-            Task::Checkpoint => self.run_checkpoint(),
-            Task::TrimLog => self.remove_log().map(|()| more_stale),
-            Task::Sweep => self.run_sweep(),
-        };
-        result.map_err(|error| {
-            tracing::error!(%error, "a checkpoint failed");
-            error.to_string()
-        })
-    }
-
-    /// The checkpoint thread.
-    fn run(&self) {
-        let mut more_stale = false;
-        loop {
-            let task = {
-                let mut control = self.control.lock();
-                if !control.stop && !control.wanted && !control.trim {
-                    if more_stale || control.failure.is_some() {
-                        self.work.wait_for(&mut control, PAUSE);
-                        control.wanted |= control.failure.is_some();
-                    } else {
-                        self.work.wait(&mut control);
-                    }
-                }
-                let Some(task) = control.next_task() else { return };
-                task
-            };
-            let failure = match self.do_task(task, more_stale) {
-                Ok(more) => {
-                    more_stale = more;
-                    None
-                }
-                Err(failure) => Some(failure),
-            };
-            let mut control = self.control.lock();
-            if failure.is_some() && !control.stop {
-                control.failure = failure;
-                // Whoever waits for room is told; the next try comes after a pause.
-                self.room.notify_all();
-                self.work.wait_for(&mut control, PAUSE);
-            } else {
-                control.failure = failure;
-            }
-        }
-    }
 }
 
 /// A worker's disk. See the crate's description.
@@ -348,61 +183,77 @@ impl Engine {
         };
         let thread = if shared.has_thread { Some(start(Arc::clone(&shared))?) } else { None };
         let engine = Arc::new(Self { shared, thread: Mutex::new(thread), recovered });
-        if engine.shared.wants_checkpoint() {
-            engine.shared.wake(|control| control.wanted = true);
-        }
+        engine.shared.request_work(true);
         Ok(engine)
     }
 
-    /// Appends frames: durable and visible on return. Returns the position after the last. Each frame happens entirely or not at all.
+    /// Appends frames: durable and visible on return. Returns the position after the last. After an error none of them is visible, and none ever will
+    /// be, unless it is [`StorageError::InDoubt`].
     pub fn append(&self, frames: &[Frame]) -> Result<LogPosition, StorageError> {
-        self.check(frames)?;
+        let demand = self.admit(frames)?;
+        let appended = self.append_and_sync(frames, demand);
+        self.shared.request_work(has_drop(frames));
+        appended
+    }
+
+    fn append_and_sync(&self, frames: &[Frame], demand: Demand) -> Result<LogPosition, StorageError> {
         let shared = &*self.shared;
         let _syncing = shared.syncing.lock();
-        let mut writer = self.writer()?;
-        let ends = writer.write(frames)?;
+        let mut writer = self.usable(shared.append.lock())?;
+        let ends = writer.write(frames, demand)?;
         let sync = writer.begin_sync();
         drop(writer);
         let synced = sync.run();
+        if sync.is_needed() && synced.is_ok() {
+            shared.witness.note(sync.last_segment, sync.end);
+        }
         let mut writer = shared.append.lock();
-        writer.end_sync(synced)?;
+        writer.end_sync(&sync, synced)?;
         shared.syncs.fetch_add(1, Ordering::Relaxed);
         self.apply(writer, frames, &ends)
     }
 
     /// As [`Self::append`], but durable only with the next append: for provisional writes, which a crash may take.
     pub fn append_buffered(&self, frames: &[Frame]) -> Result<LogPosition, StorageError> {
-        self.check(frames)?;
-        let mut writer = self.writer()?;
-        let ends = writer.write(frames)?;
-        self.apply(writer, frames, &ends)
+        let demand = self.admit(frames)?;
+        self.append_by(self.shared.append.lock(), frames, demand)
     }
 
     /// As [`Self::append_buffered`] for frames that are short, if that does not have to wait: otherwise nothing happens, and the answer is `None`.
     pub fn append_at_once(&self, frames: &[Frame]) -> Result<Option<LogPosition>, StorageError> {
         let shared = &*self.shared;
-        if shared.wants_checkpoint() || frames.iter().map(codec::body_bound).sum::<usize>() > SHORT_BYTES {
+        let (demand, bytes) = self.weigh(frames)?;
+        if bytes > SHORT_BYTES || shared.wants_checkpoint() || shared.space.is_tight() || shared.must_wait(demand, bytes) {
             return Ok(None);
         }
-        self.check(frames)?;
-        let Some(mut writer) = shared.append.try_lock_for(SHORT_WAIT) else { return Ok(None) };
-        if shared.shut.load(Ordering::Acquire) {
-            return Err(StorageError::ShutDown);
-        }
-        let ends = writer.write(frames)?;
-        self.apply(writer, frames, &ends).map(Some)
+        let Some(writer) = shared.append.try_lock_for(SHORT_WAIT) else { return Ok(None) };
+        self.append_by(writer, frames, demand).map(Some)
     }
 
-    /// Whether the groups are there, and room for more.
-    fn check(&self, frames: &[Frame]) -> Result<(), StorageError> {
+    fn append_by(&self, writer: MutexGuard<'_, LogWriter>, frames: &[Frame], demand: Demand) -> Result<LogPosition, StorageError> {
+        let appended = self.usable(writer).and_then(|mut writer| {
+            let ends = writer.write(frames, demand)?;
+            self.apply(writer, frames, &ends)
+        });
+        self.shared.request_work(has_drop(frames));
+        appended
+    }
+
+    /// Waits until there is room for frames.
+    fn admit(&self, frames: &[Frame]) -> Result<Demand, StorageError> {
+        let (demand, bytes) = self.weigh(frames)?;
+        self.shared.wait_for_room(demand, bytes).map(|()| demand)
+    }
+
+    /// What frames ask of the disk, and a bound of their size. Their groups must exist.
+    fn weigh(&self, frames: &[Frame]) -> Result<(Demand, usize), StorageError> {
         for (group, _) in frames.iter().flatten() {
             self.shared.group(*group)?;
         }
-        self.shared.wait_for_room()
+        Ok((Demand::of(frames), frames.iter().map(codec::body_bound).sum()))
     }
 
-    fn writer(&self) -> Result<MutexGuard<'_, LogWriter>, StorageError> {
-        let writer = self.shared.append.lock();
+    fn usable<'a>(&self, writer: MutexGuard<'a, LogWriter>) -> Result<MutexGuard<'a, LogWriter>, StorageError> {
         if self.shared.shut.load(Ordering::Acquire) { Err(StorageError::ShutDown) } else { Ok(writer) }
     }
 
@@ -414,20 +265,15 @@ impl Engine {
                 shared.apply(shared.group(*group)?, record, *end, false);
             }
         }
-        let end = ends.last().copied().unwrap_or_else(|| writer.end());
-        drop(writer);
         shared.appends.fetch_add(frames.len() as u64, Ordering::Relaxed);
-        if shared.wants_checkpoint() {
-            shared.wake(|control| control.wanted = true);
-        }
-        Ok(end)
+        Ok(ends.last().copied().unwrap_or_else(|| writer.end()))
     }
 
     /// A group's state for readers. A group that does not exist is empty.
     pub fn view(&self, group: GroupId) -> View {
         let layers = match self.shared.groups.get(group.0 as usize) {
             Some(group) => group.layers.load_full(),
-            None => Arc::new(Layers::empty()),
+            None => Arc::new(Layers::empty(0)),
         };
         View { layers, transactions: Arc::clone(&self.shared.transactions) }
     }
@@ -488,9 +334,16 @@ impl Engine {
         Timestamp(self.shared.oldest_snapshot.load(Ordering::Acquire))
     }
 
-    /// Folds everything into the bases now.
+    /// Flushes everything into the bases now, and returns the space of what was dropped. Blocks until that is done; reads and writes go on.
     pub fn checkpoint(&self) -> Result<(), StorageError> {
-        self.shared.run_checkpoint().map(drop)
+        let flushed = self.shared.run_checkpoint();
+        let tidied = self.shared.tidy();
+        flushed.and(tidied).map(drop)
+    }
+
+    /// As [`Self::checkpoint`], and then removes every version that no snapshot at or above [`Self::oldest_snapshot`] sees, and shrinks the files.
+    pub fn compact(&self) -> Result<(), StorageError> {
+        self.shared.compact()
     }
 
     /// Has the memtables folded soon, unless they are small: a scan of the base costs less than one of memory.
@@ -502,15 +355,15 @@ impl Engine {
 
     /// Ends: nothing can be appended any more, and the next opening has nothing to recover.
     pub fn shut_down(&self) -> Result<(), StorageError> {
+        self.stop();
+        self.shared.run_checkpoint()
+    }
+
+    fn stop(&self) {
         {
             let _writer = self.shared.append.lock();
             self.shared.shut.store(true, Ordering::Release);
         }
-        self.stop_thread();
-        self.checkpoint()
-    }
-
-    fn stop_thread(&self) {
         self.shared.wake(|control| control.stop = true);
         self.shared.room.notify_all();
         if let Some(thread) = self.thread.lock().take()
@@ -528,7 +381,7 @@ impl Engine {
             log_bytes: shared.files.bytes(),
             memtable_bytes: memtable_bytes as u64,
             base_bytes: shared.base_bytes(),
-            column_bytes: shared.caches.columns.bytes() as u64,
+            column_bytes: shared.bases.columns.bytes() as u64,
             appends: shared.appends.load(Ordering::Relaxed),
             syncs: shared.syncs.load(Ordering::Relaxed),
         }
@@ -539,14 +392,18 @@ impl Shared {
     fn base_bytes(&self) -> u64 {
         (0..self.groups.len())
             .filter_map(|number| u32::try_from(number).ok())
-            .map(|number| crate::base::path(&self.base_directory, GroupId(number)))
+            .map(|number| self.bases.path(GroupId(number)))
             .filter_map(|path| self.disk.open(&path).and_then(|file| file.len()).ok())
             .sum()
     }
 }
 
+fn has_drop(frames: &[Frame]) -> bool {
+    frames.iter().flatten().any(|(_, record)| matches!(record, Record::DropRange { .. }))
+}
+
 impl Drop for Engine {
     fn drop(&mut self) {
-        self.stop_thread();
+        self.stop();
     }
 }

@@ -1,7 +1,7 @@
 //! Folding a frozen memtable into a base.
 //!
 //! For each key of the memtable the fold takes the key's versions from both, decides what any snapshot at or above the oldest one may still
-//! need, and writes the difference, in sorted transactions of [`ROWS_PER_TRANSACTION`] rows. New versions that are neighbours are written together, which
+//! need, and writes the difference, in sorted transactions of a limited [size](room::Limits). New versions that are neighbours are written together, which
 //! fills the base's pages. Committed tagged versions lose their tag and move to their commit timestamp; aborted ones go; undecided ones keep the tag.
 //!
 //! A fold may be cut off after any of its transactions: the log position is written with the last one only, so recovery builds the memtable anew
@@ -15,30 +15,25 @@ use std::collections::HashMap;
 use std::ops::Bound;
 
 use common::ids::{LogPosition, RelationId, Timestamp, TransactionId};
-use redb::{AccessGuard, CursorError, Range, ReadableTable, Table, WriteTransaction};
+use redb::{AccessGuard, Range, ReadableTable, Table, WriteTransaction};
 
-use crate::base::{self, APPLIED, Base, BaseView, METADATA, NEWEST, STALE, STATE, TAGGED, VERSIONS};
+use crate::base::{
+    self, APPLIED, Base, BaseView, DROPPED, METADATA, NEWEST, OLDEST, REMOVED, RUN_BYTES, Run, STALE, TAGGED, VERSIONS, guarded,
+};
 use crate::column_cache::Survivors;
 use crate::error::StorageError;
-use crate::memtable::Memtable;
+use crate::memtable::{Dropped, Memtable};
+use crate::space::Space;
 use crate::transactions::{State, TransactionTable};
 use crate::version::{Content, VersionKey};
 
-/// Rows that one transaction of the base takes.
-const ROWS_PER_TRANSACTION: usize = 262_144;
-/// Bytes that one transaction of the base takes, about.
-const BYTES_PER_TRANSACTION: usize = 64 << 20;
-/// Bytes of new versions that are written together, about.
-const RUN_BYTES: usize = 1 << 20;
-/// Fewer new versions than this are written one by one.
-const RUN_MIN: usize = 4;
+mod room;
+
 /// How many versions are stepped over before seeking costs less.
 const STEPS_BEFORE_SEEK: usize = 16;
-/// Stale keys that one sweep visits.
-const STALE_PER_SWEEP: usize = ROWS_PER_TRANSACTION;
 
 /// By how much the number of tagged versions of each transaction changed.
-pub(crate) type TagChanges = HashMap<TransactionId, i64>;
+type TagChanges = HashMap<TransactionId, i64>;
 
 /// What decides about versions during one fold.
 pub(crate) struct Rules<'a> {
@@ -47,18 +42,21 @@ pub(crate) struct Rules<'a> {
     pub(crate) position: LogPosition,
     /// No reader has an older snapshot.
     pub(crate) oldest: Timestamp,
+    pub(crate) space: &'a Space,
+    /// The size at which the engine flushes its memtables; what a transaction keeps in memory is in proportion.
+    pub(crate) memtable_bytes_max: usize,
 }
 
-/// Called with the new state of the base after each transaction; it reports changes of tags that are now in the base.
-pub(crate) type Publish<'a> = &'a mut dyn FnMut(BaseView, TagChanges);
+/// Called with the new state of the base after each transaction.
+pub(crate) type Publish<'a> = &'a mut dyn FnMut(BaseView);
 
-/// Folds a memtable, everything up to the rules' position.
+/// Folds a memtable whose [drops](drop_ranges) are done, everything up to the rules' position.
 pub(crate) fn fold(base: &Base, memtable: &Memtable, rules: &Rules<'_>, publish: Publish<'_>) -> Result<(), StorageError> {
-    for dropped in memtable.drops().iter() {
-        while drop_some(base, dropped.relation, &dropped.lo, dropped.hi.as_deref(), publish)? {}
-    }
+    let need = rules.admit(memtable)?;
     let mut rows = memtable.rows().peekable();
     loop {
+        rules.provide(need)?;
+        let limits = rules.limits();
         let view = base.view()?;
         let transaction = base.begin()?;
         let mut blocks = base.take_blocks();
@@ -74,12 +72,12 @@ pub(crate) fn fold(base: &Base, memtable: &Memtable, rules: &Rules<'_>, publish:
             bytes += row.key().len() + content.value.map_or(0, <[u8]>::len);
             if ends {
                 merge.key(row.relation(), row.key(), &mut fresh)?;
-                if taken >= ROWS_PER_TRANSACTION || bytes >= BYTES_PER_TRANSACTION {
+                if taken >= limits.rows || bytes >= limits.bytes {
                     break;
                 }
             }
         }
-        let tags = merge.finish(&transaction)?;
+        merge.finish(&transaction)?;
         let last = rows.peek().is_none();
         if last {
             finish(base, &transaction, memtable, rules.position)?;
@@ -87,7 +85,7 @@ pub(crate) fn fold(base: &Base, memtable: &Memtable, rules: &Rules<'_>, publish:
         drop(view);
         base.commit(transaction)?;
         base.keep_blocks(blocks);
-        publish(base.view()?, tags);
+        publish(base.view()?);
         if last {
             return Ok(());
         }
@@ -96,108 +94,124 @@ pub(crate) fn fold(base: &Base, memtable: &Memtable, rules: &Rules<'_>, publish:
 
 /// Writes what belongs to the last transaction.
 fn finish(base: &Base, transaction: &WriteTransaction, memtable: &Memtable, position: LogPosition) -> Result<(), StorageError> {
-    let group = base.group;
-    let mut metadata = transaction.open_table(METADATA).map_err(StorageError::base(group))?;
+    let path = &*base.path;
+    let mut metadata = transaction.open_table(METADATA).map_err(StorageError::base(path))?;
     for (key, value) in memtable.metadata_changes() {
         match value {
-            Some(value) => metadata.insert(&*key, &*value).map(drop).map_err(StorageError::base(group))?,
-            None => metadata.remove(&*key).map(drop).map_err(StorageError::base(group))?,
+            Some(value) => metadata.insert(&*key, &*value).map(drop).map_err(StorageError::base(path))?,
+            None => metadata.remove(&*key).map(drop).map_err(StorageError::base(path))?,
         }
     }
-    let mut state = transaction.open_table(STATE).map_err(StorageError::base(group))?;
-    state.insert(APPLIED, position.0).map_err(StorageError::base(group))?;
+    base.update(transaction, APPLIED, |_| position.0)
+}
+
+/// Removes the versions of dropped ranges.
+pub(crate) fn drop_ranges(base: &Base, mut drops: &[Dropped], rules: &Rules<'_>, publish: Publish<'_>) -> Result<(), StorageError> {
+    while !drops.is_empty() {
+        let transaction = base.begin()?;
+        let mut blocks = base.take_blocks();
+        let mut removal = Removal { rows_left: rules.limits().rows, bytes: 0, tags: TagChanges::new() };
+        let mut versions = transaction.open_table(VERSIONS).map_err(StorageError::base(&base.path))?;
+        while let Some((dropped, rest)) = drops.split_first().filter(|_| removal.rows_left > 0) {
+            removal.remove(&mut versions, dropped).map_err(StorageError::base(&base.path))?;
+            blocks.touch_range(dropped.relation, &dropped.lo, dropped.hi.as_deref());
+            if removal.rows_left > 0 {
+                drops = rest;
+            }
+        }
+        drop(versions);
+        if removal.bytes == 0 {
+            transaction.abort().map_err(StorageError::base(&base.path))?;
+            base.keep_blocks(blocks);
+            return Ok(());
+        }
+        store_tags(base, &transaction, &removal.tags)?;
+        base.update(&transaction, REMOVED, |bytes| bytes.saturating_add(removal.bytes))?;
+        base.update(&transaction, DROPPED, |bytes| bytes.saturating_add(removal.bytes))?;
+        base.update(&transaction, OLDEST, |oldest| oldest.max(rules.oldest.0))?;
+        base.commit(transaction)?;
+        base.keep_blocks(blocks);
+        publish(base.view()?);
+    }
     Ok(())
 }
 
-/// Removes some versions of a range; says whether there may be more.
-fn drop_some(base: &Base, relation: RelationId, lo: &[u8], hi: Option<&[u8]>, publish: Publish<'_>) -> Result<bool, StorageError> {
-    let group = base.group;
-    let (lower, upper) = base::bounds(relation, lo, hi);
-    if hi.is_some_and(|hi| hi <= lo) {
-        return Ok(false);
-    }
-    let transaction = base.begin()?;
-    let mut blocks = base.take_blocks();
-    let mut tags = TagChanges::new();
-    let mut removed = 0;
-    {
-        let mut versions = transaction.open_table(VERSIONS).map_err(StorageError::base(group))?;
+/// What one transaction removes of dropped ranges.
+struct Removal {
+    rows_left: usize,
+    bytes: u64,
+    tags: TagChanges,
+}
+
+impl Removal {
+    fn remove(&mut self, versions: &mut Table<'_, VersionKey, &'static [u8]>, dropped: &Dropped) -> Result<(), redb::StorageError> {
+        if dropped.is_empty() {
+            return Ok(());
+        }
+        let (lower, upper) = base::bounds(dropped.relation, &dropped.lo, dropped.hi.as_deref());
         let bounds = (Bound::Included(&*lower), upper.as_ref().map(|upper| &**upper));
-        let mut extracted = versions.extract_from_if::<&[u8], _>(bounds, |_, _| true).map_err(StorageError::base(group))?;
-        for version in extracted.by_ref().take(ROWS_PER_TRANSACTION) {
-            let (_, content) = version.map_err(StorageError::base(group))?;
-            removed += 1;
+        let mut extracted = versions.extract_from_if::<&[u8], _>(bounds, |_, _| true)?;
+        for version in extracted.by_ref().take(self.rows_left) {
+            let (key, content) = version?;
+            self.rows_left -= 1;
+            self.bytes += (key.value().len() + content.value().len()) as u64;
             if let Some(transaction) = Content::decode(content.value()).and_then(|content| content.tag) {
-                *tags.entry(transaction).or_default() -= 1;
+                *self.tags.entry(transaction).or_default() -= 1;
             }
         }
-        extracted.close().map_err(StorageError::base(group))?;
+        extracted.close()
     }
-    if removed == 0 {
-        transaction.abort().map_err(StorageError::base(group))?;
-        base.keep_blocks(blocks);
-        return Ok(false);
-    }
-    store_tags(base, &transaction, &tags)?;
-    base.commit(transaction)?;
-    blocks.touch_range(relation, lo, hi);
-    base.keep_blocks(blocks);
-    publish(base.view()?, tags);
-    Ok(removed == ROWS_PER_TRANSACTION)
 }
 
 /// Visits stale keys that the oldest snapshot has passed. Says whether there may be more.
 pub(crate) fn sweep(base: &Base, rules: &Rules<'_>, publish: Publish<'_>) -> Result<bool, StorageError> {
-    let group = base.group;
+    let path = &*base.path;
+    let keys_max = rules.limits().rows;
     let transaction = base.begin()?;
     let mut keys = Vec::new();
     {
-        let mut stale = transaction.open_table(STALE).map_err(StorageError::base(group))?;
+        let mut stale = transaction.open_table(STALE).map_err(StorageError::base(path))?;
         let end = rules.oldest.0.saturating_add(1).to_be_bytes();
-        let mut passed = stale.extract_from_if::<&[u8], _>(..&end[..], |_, ()| true).map_err(StorageError::base(group))?;
-        for entry in passed.by_ref().take(STALE_PER_SWEEP) {
-            let (key, _) = entry.map_err(StorageError::base(group))?;
-            keys.push(key.value().get(8..).ok_or_else(|| corrupt(base, "a stale key without timestamp"))?.to_vec());
+        let mut passed = stale.extract_from_if::<&[u8], _>(..&end[..], |_, ()| true).map_err(StorageError::base(path))?;
+        for entry in passed.by_ref().take(keys_max) {
+            let (key, _) = entry.map_err(StorageError::base(path))?;
+            keys.push(key.value().get(8..).ok_or_else(|| StorageError::malformed(path, "a stale key without timestamp"))?.to_vec());
         }
-        passed.close().map_err(StorageError::base(group))?;
+        passed.close().map_err(StorageError::base(path))?;
     }
     if keys.is_empty() {
-        transaction.abort().map_err(StorageError::base(group))?;
+        transaction.abort().map_err(StorageError::base(path))?;
         return Ok(false);
     }
-    let more = keys.len() == STALE_PER_SWEEP;
+    let more = keys.len() == keys_max;
     keys.sort_unstable();
     keys.dedup();
     let view = base.view()?;
     let mut blocks = base.take_blocks();
     let mut merge = Merge::new(base, &view, &transaction, rules, &mut blocks)?;
     for key in keys {
-        let (relation, key) = key.split_first_chunk::<4>().ok_or_else(|| corrupt(base, "a stale key without relation"))?;
+        let (relation, key) = key.split_first_chunk::<4>().ok_or_else(|| StorageError::malformed(path, "a stale key without relation"))?;
         merge.key(RelationId(u32::from_be_bytes(*relation)), key, &mut Vec::new())?;
     }
-    let tags = merge.finish(&transaction)?;
+    merge.finish(&transaction)?;
     drop(view);
     base.commit(transaction)?;
     base.keep_blocks(blocks);
-    publish(base.view()?, tags);
+    publish(base.view()?);
     Ok(more)
 }
 
 fn store_tags(base: &Base, transaction: &WriteTransaction, tags: &TagChanges) -> Result<(), StorageError> {
-    let group = base.group;
-    let mut table = transaction.open_table(TAGGED).map_err(StorageError::base(group))?;
+    let path = &*base.path;
+    let mut table = transaction.open_table(TAGGED).map_err(StorageError::base(path))?;
     for (id, change) in tags.iter().filter(|(_, change)| **change != 0) {
-        let before = table.get(id.0).map_err(StorageError::base(group))?.map_or(0, |count| count.value());
+        let before = table.get(id.0).map_err(StorageError::base(path))?.map_or(0, |count| count.value());
         match before.saturating_add_signed(*change) {
-            0 => table.remove(id.0).map(drop).map_err(StorageError::base(group))?,
-            count => table.insert(id.0, count).map(drop).map_err(StorageError::base(group))?,
+            0 => table.remove(id.0).map(drop).map_err(StorageError::base(path))?,
+            count => table.insert(id.0, count).map(drop).map_err(StorageError::base(path))?,
         }
     }
     Ok(())
-}
-
-fn corrupt(base: &Base, what: &str) -> StorageError {
-    StorageError::base::<redb::Error>(base.group)(redb::Error::Corrupted(what.to_owned()))
 }
 
 /// One version of the key at hand.
@@ -219,11 +233,15 @@ enum Fate {
 
 impl Rules<'_> {
     fn fate(&self, version: &Version) -> Fate {
-        let Some(transaction) = version.tag else {
-            return Fate::Committed(version.written);
+        self.fate_of(version.written, version.tag)
+    }
+
+    fn fate_of(&self, written: Timestamp, tag: Option<TransactionId>) -> Fate {
+        let Some(transaction) = tag else {
+            return Fate::Committed(written);
         };
         let Some(entry) = self.transactions.entry(transaction) else { return Fate::Undecided };
-        let is_undone = entry.undone.span_of(version.written).is_some_and(|span| span.noted <= self.position);
+        let is_undone = entry.undone.span_of(written).is_some_and(|span| span.noted <= self.position);
         match entry.state {
             State::Aborted { decided } if decided <= self.position => Fate::Aborted,
             State::Open | State::Prepared { .. } | State::Committed { .. } if is_undone => Fate::Aborted,
@@ -243,53 +261,12 @@ struct Merge<'a> {
     tags: TagChanges,
     newest: Timestamp,
     run: Run,
+    /// [`Stored::steps`] when the run began.
+    run_gap: u64,
+    /// The size of the stored versions that were removed for good.
+    removed: u64,
     buffer: Vec<u8>,
     blocks: &'a mut Survivors,
-}
-
-/// New versions between two stored ones, in order: keys and contents, one behind the other, with their ends.
-#[derive(Default)]
-struct Run {
-    bytes: Vec<u8>,
-    ends: Vec<(usize, usize)>,
-    /// [`Stored::steps`] when it began.
-    gap: u64,
-}
-
-impl Run {
-    /// Writes them, and begins anew.
-    fn write(&mut self, versions: &mut Table<'_, VersionKey, &'static [u8]>) -> Result<(), redb::Error> {
-        let begins = std::iter::once(0).chain(self.ends.iter().map(|(_, end)| *end));
-        let pairs: Vec<(&[u8], &[u8])> =
-            begins.zip(&self.ends).map(|(begin, &(middle, end))| (&self.bytes[begin..middle], &self.bytes[middle..end])).collect();
-        let mut rest = pairs.as_slice();
-        while let Some((&(place, content), behind)) = rest.split_first() {
-            if rest.len() < RUN_MIN {
-                versions.insert(place, content)?;
-                rest = behind;
-                continue;
-            }
-            let mut cursor = versions.lower_bound_mut(Bound::Included(place))?;
-            let mut written = 0;
-            for (place, content) in rest {
-                match cursor.insert_before(place, content) {
-                    Ok(()) => written += 1,
-                    Err(CursorError::UnorderedKey) => break,
-                    Err(error) => return Err(error.into()),
-                }
-            }
-            cursor.close()?;
-            rest = &rest[written..];
-            // A stored version stands here after all, that of the same place or one that the next go behind.
-            if let Some((&(place, content), behind)) = rest.split_first() {
-                versions.insert(place, content)?;
-                rest = behind;
-            }
-        }
-        self.bytes.clear();
-        self.ends.clear();
-        Ok(())
-    }
 }
 
 impl<'a> Merge<'a> {
@@ -300,16 +277,18 @@ impl<'a> Merge<'a> {
         rules: &'a Rules<'a>,
         blocks: &'a mut Survivors,
     ) -> Result<Self, StorageError> {
-        let group = base.group;
+        let path = &*base.path;
         Ok(Self {
             base,
             rules,
             stored: Stored { view, empty: view.len()? == 0, rows: None, head: None, steps: 0 },
-            versions: transaction.open_table(VERSIONS).map_err(StorageError::base(group))?,
-            stale: transaction.open_table(STALE).map_err(StorageError::base(group))?,
+            versions: transaction.open_table(VERSIONS).map_err(StorageError::base(path))?,
+            stale: transaction.open_table(STALE).map_err(StorageError::base(path))?,
             tags: TagChanges::new(),
             newest: Timestamp::MIN,
             run: Run::default(),
+            run_gap: 0,
+            removed: 0,
             buffer: Vec::new(),
             blocks,
         })
@@ -317,7 +296,9 @@ impl<'a> Merge<'a> {
 
     /// Merges a key's fresh versions (newest first; emptied) with the stored ones.
     fn key(&mut self, relation: RelationId, key: &[u8], fresh: &mut Vec<Version>) -> Result<(), StorageError> {
-        self.stored.versions_of(relation, key, fresh)?;
+        // After a failed write, everything else that the transaction writes would stay in memory.
+        self.base.check()?;
+        guarded(|| self.stored.versions_of(relation, key, fresh))?;
         // What else changes is in no block: versions that no snapshot needs, and those that are not decided. Losing its tag changes no row.
         if fresh.iter().any(|version| !version.stored) {
             self.blocks.touch(relation, key);
@@ -373,7 +354,7 @@ impl<'a> Merge<'a> {
         target: Option<(Timestamp, Option<TransactionId>)>,
         overwritten: bool,
     ) -> Result<(), StorageError> {
-        let group = self.base.group;
+        let path = &*self.base.path;
         if version.stored {
             if let Some(tag) = version.tag {
                 *self.tags.entry(tag).or_default() -= 1;
@@ -381,7 +362,10 @@ impl<'a> Merge<'a> {
             let stays = target == Some((version.written, version.tag));
             if !stays && !overwritten {
                 let place = VersionKey::encode(relation, key, version.written);
-                self.versions.remove(&*place).map_err(StorageError::base(group))?;
+                self.versions.remove(&*place).map_err(StorageError::base(path))?;
+                if target.is_none() {
+                    self.removed += (place.len() + version.value.as_ref().map_or(0, Vec::len)) as u64;
+                }
             }
             if stays && version.tag.is_none() {
                 return Ok(());
@@ -393,14 +377,11 @@ impl<'a> Merge<'a> {
             }
             self.newest = self.newest.max(at);
             if !(version.stored && at == version.written && tag == version.tag) {
-                if self.run.gap != self.stored.steps || self.run.bytes.len() >= RUN_BYTES {
-                    self.run.write(&mut self.versions).map_err(StorageError::base(group))?;
-                    self.run.gap = self.stored.steps;
+                if self.run_gap != self.stored.steps || self.run.bytes() >= RUN_BYTES {
+                    self.run.write(&mut self.versions).map_err(StorageError::base(path))?;
+                    self.run_gap = self.stored.steps;
                 }
-                self.run.bytes.extend_from_slice(&VersionKey::encode(relation, key, at));
-                let middle = self.run.bytes.len();
-                Content { tag, value: version.value.as_deref() }.encode(&mut self.run.bytes);
-                self.run.ends.push((middle, self.run.bytes.len()));
+                self.run.push(&VersionKey::encode(relation, key, at), Content { tag, value: version.value.as_deref() });
             }
         }
         Ok(())
@@ -413,22 +394,20 @@ impl<'a> Merge<'a> {
         self.buffer.extend_from_slice(&from.0.to_be_bytes());
         self.buffer.extend_from_slice(&relation.0.to_be_bytes());
         self.buffer.extend_from_slice(key);
-        self.stale.insert(self.buffer.as_slice(), ()).map_err(StorageError::base(self.base.group))?;
+        self.stale.insert(self.buffer.as_slice(), ()).map_err(StorageError::base(&self.base.path))?;
         Ok(())
     }
 
     /// Writes what the merged keys add up to.
-    fn finish(mut self, transaction: &WriteTransaction) -> Result<TagChanges, StorageError> {
-        let group = self.base.group;
-        self.run.write(&mut self.versions).map_err(StorageError::base(group))?;
+    fn finish(mut self, transaction: &WriteTransaction) -> Result<(), StorageError> {
+        let path = &*self.base.path;
+        self.run.write(&mut self.versions).map_err(StorageError::base(path))?;
         drop(self.versions);
         drop(self.stale);
         store_tags(self.base, transaction, &self.tags)?;
-        if self.newest > self.stored.view.newest {
-            let mut state = transaction.open_table(STATE).map_err(StorageError::base(group))?;
-            state.insert(NEWEST, self.newest.0).map_err(StorageError::base(group))?;
-        }
-        Ok(self.tags)
+        self.base.update(transaction, NEWEST, |newest| newest.max(self.newest.0))?;
+        self.base.update(transaction, OLDEST, |oldest| oldest.max(self.rules.oldest.0))?;
+        self.base.update(transaction, REMOVED, |bytes| bytes.saturating_add(self.removed))
     }
 }
 
@@ -482,9 +461,8 @@ impl Stored<'_> {
             if VersionKey::relation(encoded) != relation || VersionKey::key(encoded) != key {
                 break;
             }
-            let content = Content::decode(content.value()).ok_or_else(|| {
-                StorageError::base::<redb::Error>(self.view.group)(redb::Error::Corrupted("a version with unknown content".to_owned()))
-            })?;
+            let content = Content::decode(content.value())
+                .ok_or_else(|| StorageError::malformed(&self.view.path, "a version with unknown content"))?;
             let written = VersionKey::timestamp(encoded);
             out.push(Version { written, tag: content.tag, value: content.value.map(<[u8]>::to_vec), stored: true });
             self.step()?;
@@ -507,14 +485,14 @@ impl Stored<'_> {
             }
         }
         let place = VersionKey::encode(relation, key, Timestamp::MAX);
-        self.rows = Some(self.view.versions.range::<&[u8]>(&*place..).map_err(StorageError::base(self.view.group))?);
+        self.rows = Some(self.view.versions.range::<&[u8]>(&*place..).map_err(StorageError::base(&self.view.path))?);
         self.step()
     }
 
     fn step(&mut self) -> Result<(), StorageError> {
         self.steps += 1;
         self.head = match &mut self.rows {
-            Some(rows) => rows.next().transpose().map_err(StorageError::base(self.view.group))?,
+            Some(rows) => rows.next().transpose().map_err(StorageError::base(&self.view.path))?,
             None => None,
         };
         Ok(())

@@ -26,27 +26,41 @@
 //! [`View::scan`] lends rows. [`View::scan_columns`] gives whole Arrow columns where it can: of stretches of the base, which it keeps in memory for the
 //! next scan (see [`column_cache`]), with the memtables' rows merged in.
 //!
+//! # Damage and lack of space
+//!
+//! Every byte that is read from a file has passed a checksum, and the files vouch for each other's identity and age (see `directory`). A full disk
+//! refuses new rows and nothing else, and the engine resumes by itself (see `space` and `compaction`).
+//!
 //! All calls block (they are short, scans excepted); nothing here is async.
 
 pub mod columns;
 pub mod disk;
 pub mod engine;
 pub mod error;
+#[doc(hidden)]
+pub mod fuzzing;
 pub mod record;
 pub mod view;
 
 mod base;
+mod check;
 mod checkpoint;
 mod codec;
 mod column_cache;
+mod compaction;
+mod directory;
 mod fold;
 mod key_filter;
 mod log;
 mod memtable;
+mod migration;
 mod recovery;
+mod space;
 mod transactions;
 mod version;
+mod witness;
 
+pub use check::check;
 pub use columns::{RowColumn, RowColumns, RowLayout};
 pub use engine::{Engine, EngineOptions, EngineStats, RecoveredTransaction};
 pub use error::StorageError;

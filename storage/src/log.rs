@@ -1,13 +1,13 @@
 //! The log: segment files of frames, written at one end, readable everywhere.
 //!
-//! A segment file is named after the position of its first byte (16 hexadecimal digits) and holds frames only, one after the other, then zeros:
-//! files grow by [`PREALLOCATION`] bytes of zeros at a time, so that an append's sync has no new length to make durable. A frame never spans
-//! segments. A segment is complete and synced before the next one's name exists; so only the last one can have a torn tail.
+//! A segment file is named after the position of its first byte (16 hexadecimal digits) and holds frames only, one after the other, then zeros. A frame
+//! never spans segments. A segment is complete and synced before the next one's name exists; so only the last one can have a torn tail, and only after
+//! the position that the [witness](crate::witness) knows as durable.
 //!
 //! [`LogWriter`] is the one writer (the engine's append mutex owns it), [`LogFiles`] what readers share.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,50 +16,52 @@ use bytes::Bytes;
 use common::ids::LogPosition;
 use parking_lot::RwLock;
 
-use crate::codec::{self, FIRST_BYTE, HEADER, Header};
+use crate::codec::{self, FIRST_BYTE, HEADER, Header, Seal};
+use crate::directory;
 use crate::disk::{Disk, DiskFile};
 use crate::error::StorageError;
 use crate::record::Frame;
+use crate::witness::Mark;
 
-/// How much a segment file grows at a time.
-const PREALLOCATION: u64 = 4 << 20;
-/// Encoded frames are handed to the file at least this often within one append.
-const WRITE_BYTES: usize = 8 << 20;
-/// More than this is never unsynced: what a provisional write may lose, and what keeps the header's 32-bit distance exact.
-const MAX_UNSYNCED: u64 = 64 << 20;
+mod writer;
+
+pub(crate) use writer::LogWriter;
+
 /// What a reader of the log reads at a time.
 const READ_BYTES: u64 = 1 << 20;
+/// The name of a segment while it is being created.
+const NEW_SEGMENT: &str = "segment.new";
+
+/// Called with each frame and the position after it.
+pub(crate) type Apply<'a> = &'a mut dyn FnMut(LogPosition, Frame) -> Result<(), StorageError>;
+/// As [`Apply`], for a reader that may have enough.
+type Visit<'a> = &'a mut dyn FnMut(LogPosition, Frame) -> Result<ControlFlow<()>, StorageError>;
 
 /// The segments, by first position, and how far they are durable.
 #[derive(Debug)]
 pub(crate) struct LogFiles {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
-    segments: RwLock<BTreeMap<u64, Arc<dyn DiskFile>>>,
+    seal: Seal,
+    segments: RwLock<BTreeMap<u64, Arc<Segment>>>,
     durable: AtomicU64,
 }
 
-/// The writing end.
-#[derive(Debug)]
-pub(crate) struct LogWriter {
-    files: Arc<LogFiles>,
-    segment_bytes: u64,
-    /// The last segment.
-    file: Arc<dyn DiskFile>,
-    first: u64,
-    /// Up to here the last segment's file exists (as a position).
-    allocated: u64,
-    end: u64,
-    buffer: Vec<u8>,
-    poisoned: Option<String>,
+/// Where the frames of the log end.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Tail {
+    pub(crate) end: LogPosition,
+    /// The rest of a write that nobody was promised follows.
+    is_torn: bool,
 }
 
-/// What one segment's bytes turned out to hold.
-enum Tail {
-    /// Frames to this position and nothing after.
-    Clean(u64),
-    /// Frames to this position, then the rest of a write that nobody was promised.
-    Torn(u64),
+/// One file of the log.
+#[derive(Debug)]
+pub(crate) struct Segment {
+    pub(crate) path: PathBuf,
+    pub(crate) first: u64,
+    pub(crate) file: Arc<dyn DiskFile>,
+    pub(crate) seal: Seal,
 }
 
 fn segment_name(first: u64) -> String {
@@ -67,13 +69,43 @@ fn segment_name(first: u64) -> String {
 }
 
 fn parse_segment_name(name: &str) -> Option<u64> {
-    let digits = name.strip_suffix(".seg").filter(|digits| digits.len() == 16)?;
-    u64::from_str_radix(digits, 16).ok()
+    let first = u64::from_str_radix(name.strip_suffix(".seg")?, 16).ok()?;
+    (name == segment_name(first) && i64::try_from(first).is_ok()).then_some(first)
+}
+
+/// Creates the first segment of a directory that has none.
+pub(crate) fn create_if_empty(disk: &dyn Disk, directory: &Path) -> Result<(), StorageError> {
+    if directory::list(disk, directory)?.iter().any(|name| parse_segment_name(name).is_some()) {
+        return Ok(());
+    }
+    let path = directory.join(segment_name(0));
+    disk.create(&path).map_err(StorageError::io("create", &path))?;
+    directory::sync(disk, directory)
 }
 
 impl LogFiles {
-    fn path(&self, first: u64) -> PathBuf {
-        self.directory.join(segment_name(first))
+    /// Opens the segments without changing anything. Those that the witness names must be there; format 1 has no witness.
+    pub(crate) fn open(disk: Arc<dyn Disk>, directory: &Path, seal: Seal, mark: Option<Mark>) -> Result<Self, StorageError> {
+        let mut segments = BTreeMap::new();
+        let named = mark.iter().flat_map(|mark| [mark.first_segment, mark.last_segment]);
+        let names = directory::list(&*disk, directory)?;
+        let listed = names.iter().filter_map(|name| parse_segment_name(name));
+        for first in named.chain(listed).filter(|first| mark.is_none_or(|mark| *first >= mark.first_segment)) {
+            let path = directory.join(segment_name(first));
+            let file = disk.open(&path).map_err(StorageError::required("open", &path))?;
+            segments.insert(first, Arc::new(Segment { path, first, file, seal }));
+        }
+        Ok(Self { disk, directory: directory.to_path_buf(), seal, segments: RwLock::new(segments), durable: AtomicU64::new(0) })
+    }
+
+    /// Removes what an interrupted creation or removal of segments has left.
+    pub(crate) fn remove_leftovers(&self) -> Result<(), StorageError> {
+        for name in directory::list(&*self.disk, &self.directory)? {
+            if name == NEW_SEGMENT || parse_segment_name(&name).is_some_and(|first| first < self.start().0) {
+                directory::discard(&*self.disk, &self.directory.join(name));
+            }
+        }
+        Ok(())
     }
 
     /// The durable end.
@@ -86,17 +118,32 @@ impl LogFiles {
         LogPosition(self.segments.read().keys().next().copied().unwrap_or_default())
     }
 
-    /// The bytes that the files may have.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.end().0 - self.start().0
+    /// Whether there is no segment.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.segments.read().is_empty()
     }
 
-    /// The segment of a position: its first position, file, and the next segment's first position.
-    fn segment(&self, position: u64) -> Option<(u64, Arc<dyn DiskFile>, Option<u64>)> {
+    /// The first position of the last segment.
+    pub(crate) fn last_segment(&self) -> u64 {
+        self.segments.read().keys().next_back().copied().unwrap_or_default()
+    }
+
+    /// The first position of the segment that a position is in.
+    pub(crate) fn segment_start(&self, position: LogPosition) -> Option<LogPosition> {
+        self.segment(position.0).map(|(segment, _)| LogPosition(segment.first))
+    }
+
+    /// The bytes that the files may have.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.end().0.saturating_sub(self.start().0)
+    }
+
+    /// The segment of a position, and the next segment's first position.
+    fn segment(&self, position: u64) -> Option<(Arc<Segment>, Option<u64>)> {
         let segments = self.segments.read();
-        let (first, file) = segments.range(..=position).next_back()?;
-        let next = segments.range(position + 1..).next().map(|(next, _)| *next);
-        Some((*first, Arc::clone(file), next))
+        let (_, segment) = segments.range(..=position).next_back()?;
+        let next = segments.range(position.saturating_add(1)..).next().map(|(next, _)| *next);
+        Some((Arc::clone(segment), next))
     }
 
     /// Durable frames from `from` on, each with the position after it: at least one if there is any, then up to `max_bytes`.
@@ -106,354 +153,146 @@ impl LogFiles {
             return Err(StorageError::NoSuchPosition { from });
         }
         let (mut frames, mut position) = (Vec::new(), from.0);
-        let limit = from.0.saturating_add(max_bytes as u64);
-        while position < durable && (position < limit || frames.is_empty()) {
-            let Some((first, file, next)) = self.segment(position) else {
+        let limit = from.0.saturating_add(max_bytes.max(1) as u64).min(durable);
+        while position < limit {
+            let Some((segment, next)) = self.segment(position) else {
                 return Err(StorageError::LogRemoved { from, start: self.start() });
             };
-            let there = next.unwrap_or(durable).min(durable) - position;
-            let mut chunk = self.read_bytes(first, &*file, position, there.min(READ_BYTES))?;
-            let wanted = Header::read(&chunk).map_or(0, |header| header.len());
-            if wanted > chunk.len() as u64 && wanted <= there {
-                chunk = self.read_bytes(first, &*file, position, wanted)?;
-            }
-            let before = frames.len();
-            position = self.parse(first, position, limit, chunk, &mut frames)?;
-            if frames.len() == before {
-                let what = "no frame where one was written";
-                let start = position == from.0;
-                return Err(if start { StorageError::NoSuchPosition { from } } else { self.corrupt(first, position, what) });
+            let end = next.unwrap_or(durable).min(durable);
+            position = segment.walk(position, end, &mut |after, frame| {
+                frames.push((after, frame));
+                Ok(if after.0 < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+            })?;
+            if position < end.min(limit) {
+                return Err(segment.corrupt(position, "no valid frame where one was written"));
             }
         }
         Ok(frames)
     }
 
-    /// Takes the whole frames at the beginning of `chunk`, which was read at `position`. Returns the position after them.
-    fn parse(
-        &self,
-        first: u64,
-        mut position: u64,
-        limit: u64,
-        mut chunk: Bytes,
-        frames: &mut Vec<(LogPosition, Frame)>,
-    ) -> Result<u64, StorageError> {
-        while let Some(header) = Header::read(&chunk).filter(|header| header.position.0 == position && header.len() <= chunk.len() as u64) {
-            if position >= limit && !frames.is_empty() {
-                break;
+    /// Removes the segments before the one that begins at `start`.
+    pub(crate) fn remove_before(&self, start: LogPosition) {
+        let removed = {
+            let mut segments = self.segments.write();
+            let kept = segments.split_off(&start.0);
+            std::mem::replace(&mut *segments, kept)
+        };
+        removed.values().for_each(|segment| directory::discard(&*self.disk, &segment.path));
+    }
+
+    /// Makes durable what an earlier process may have left only in the system's cache: a second crash must not lose what is applied now.
+    pub(crate) fn sync_last(&self) -> Result<(), StorageError> {
+        self.segment(u64::MAX).map_or(Ok(()), |(segment, _)| segment.sync())?;
+        directory::sync(&*self.disk, &self.directory)
+    }
+
+    /// Verifies the segments that end at or before `position`.
+    pub(crate) fn verify_before(&self, position: LogPosition) -> Result<(), StorageError> {
+        let mut at = self.start().0;
+        while let Some((segment, Some(next))) = self.segment(at).filter(|(_, next)| next.is_some_and(|next| next <= position.0)) {
+            at = segment.replay_closed(at, next, &mut |_, _| Ok(()))?;
+        }
+        Ok(())
+    }
+
+    /// Hands every frame from `from` on to `apply`, and changes nothing. The frames must reach `synced_end` at least.
+    pub(crate) fn replay(&self, from: LogPosition, synced_end: u64, apply: Apply<'_>) -> Result<Tail, StorageError> {
+        let mut position = from.0;
+        loop {
+            match self.segment(position) {
+                None => return Err(StorageError::corrupt(&self.directory, position, "the log's files from this position on are missing")),
+                Some((segment, Some(next))) => position = segment.replay_closed(position, next, apply)?,
+                Some((segment, None)) => return segment.replay_last(position, synced_end, apply),
+            }
+        }
+    }
+}
+
+impl Segment {
+    fn corrupt(&self, position: u64, what: impl Into<String>) -> StorageError {
+        StorageError::corrupt(&self.path, position - self.first, what)
+    }
+
+    fn sync(&self) -> Result<(), StorageError> {
+        self.file.sync_data().map_err(StorageError::io("sync", &self.path))
+    }
+
+    /// The position at which the file ends.
+    fn file_end(&self) -> Result<u64, StorageError> {
+        Ok(self.first + self.file.len().map_err(StorageError::io("read", &self.path))?)
+    }
+
+    fn read(&self, position: u64, len: u64) -> Result<Bytes, StorageError> {
+        let mut bytes = vec![0; usize::try_from(len).unwrap_or(usize::MAX)];
+        match self.file.read_at(&mut bytes, position - self.first) {
+            Ok(()) => Ok(Bytes::from(bytes)),
+            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Err(self.corrupt(position, "the file is too short")),
+            Err(error) => Err(StorageError::io("read", &self.path)(error)),
+        }
+    }
+
+    /// Visits the valid frames from `position` on that end at or before `end`. Returns the position after the last.
+    fn walk(&self, mut position: u64, end: u64, visit: Visit<'_>) -> Result<u64, StorageError> {
+        let mut chunk = Bytes::new();
+        loop {
+            let left = end - position;
+            if chunk.len() < HEADER && (chunk.len() as u64) < left {
+                chunk = self.read(position, left.min(READ_BYTES))?;
+            }
+            let Some(header) = Header::read(&chunk).filter(|header| header.position.0 == position && header.len() <= left) else {
+                return Ok(position);
+            };
+            if header.len() > chunk.len() as u64 {
+                chunk = self.read(position, left.min(READ_BYTES.max(header.len())))?;
             }
             let bytes = chunk.split_to(HEADER + header.body);
-            if !header.verify(&bytes) {
-                break;
+            if !header.verify(&bytes, self.seal) {
+                return Ok(position);
             }
-            let frame =
-                codec::decode_body(&bytes.slice(HEADER..)).ok_or_else(|| self.corrupt(first, position, "a frame with unknown content"))?;
+            let frame = codec::decode_body(&bytes.slice(HEADER..)).ok_or_else(|| self.corrupt(position, "a frame with unknown content"))?;
             position += header.len();
-            frames.push((LogPosition(position), frame));
-        }
-        Ok(position)
-    }
-
-    fn read_bytes(&self, first: u64, file: &dyn DiskFile, position: u64, len: u64) -> Result<Bytes, StorageError> {
-        let mut bytes = vec![0; usize::try_from(len).unwrap_or(usize::MAX)];
-        file.read_at(&mut bytes, position - first).map_err(StorageError::io("read", &self.path(first)))?;
-        Ok(Bytes::from(bytes))
-    }
-
-    fn corrupt(&self, first: u64, position: u64, what: &str) -> StorageError {
-        StorageError::corrupt(&self.path(first), position - first, what)
-    }
-
-    /// Removes segments that end at or before `limit`, never the last.
-    pub(crate) fn remove_before(&self, limit: LogPosition) -> Result<(), StorageError> {
-        loop {
-            let first = {
-                let segments = self.segments.read();
-                let mut keys = segments.keys();
-                match (keys.next(), keys.next()) {
-                    (Some(first), Some(next)) if *next <= limit.0 => *first,
-                    _ => return Ok(()),
-                }
-            };
-            let path = self.path(first);
-            self.segments.write().remove(&first);
-            self.disk.remove(&path).map_err(StorageError::io("remove", &path))?;
-            // One after the other, so that a crash leaves no hole.
-            self.disk.sync_dir(&self.directory).map_err(StorageError::io("sync", &self.directory))?;
-        }
-    }
-}
-
-/// A sync of the last segment that is on its way. Earlier segments are durable.
-#[derive(Debug)]
-pub(crate) struct Sync {
-    file: Option<Arc<dyn DiskFile>>,
-    path: PathBuf,
-    end: u64,
-}
-
-impl Sync {
-    /// Waits for the disk. Answers up to where the log is durable then.
-    pub(crate) fn run(self) -> Result<u64, StorageError> {
-        if let Some(file) = self.file {
-            file.sync_data().map_err(StorageError::io("sync", &self.path))?;
-        }
-        Ok(self.end)
-    }
-}
-
-impl LogWriter {
-    /// Opens the log's files; `from` is where recovery will begin.
-    pub(crate) fn open(disk: Arc<dyn Disk>, directory: &Path, segment_bytes: u64, from: LogPosition) -> Result<Self, StorageError> {
-        let names = disk.list(directory).map_err(StorageError::io("list", directory))?;
-        let mut segments = BTreeMap::new();
-        for first in names.iter().filter_map(|name| parse_segment_name(name)) {
-            let path = directory.join(segment_name(first));
-            segments.insert(first, disk.open(&path).map_err(StorageError::io("open", &path))?);
-        }
-        let files = LogFiles { disk, directory: directory.to_path_buf(), segments: RwLock::new(segments), durable: AtomicU64::new(from.0) };
-        if files.segments.read().is_empty() && from.0 == 0 {
-            files.create_segment(0)?;
-        }
-        if files.segment(from.0).is_none() {
-            return Err(StorageError::corrupt(directory, from.0, "the log's files from this position on are missing"));
-        }
-        let last = files.segments.read().last_key_value().map(|(first, file)| (*first, Arc::clone(file)));
-        let (first, file) = last.expect("one was found or made");
-        let (files, end) = (Arc::new(files), from.0);
-        Ok(Self { files, segment_bytes, file, first, allocated: end, end, buffer: Vec::new(), poisoned: None })
-    }
-
-    /// Hands every frame behind the opening position (with the position after it) to `apply`, and cuts a torn tail.
-    pub(crate) fn recover(&mut self, apply: &mut dyn FnMut(LogPosition, Frame) -> Result<(), StorageError>) -> Result<(), StorageError> {
-        let mut position = self.end;
-        while let Some((first, file, next)) = self.files.segment(position) {
-            position = self.files.replay(first, &*file, position, next, apply)?;
-            if next.is_none() {
-                break;
-            }
-        }
-        self.allocated = self.first + self.file.len().map_err(StorageError::io("read", &self.files.path(self.first)))?;
-        self.end = position;
-        self.files.durable.store(position, Ordering::Release);
-        Ok(())
-    }
-
-    /// What readers share.
-    pub(crate) fn files(&self) -> Arc<LogFiles> {
-        Arc::clone(&self.files)
-    }
-
-    /// The end, durable or not.
-    pub(crate) fn end(&self) -> LogPosition {
-        LogPosition(self.end)
-    }
-
-    /// Why nothing can be written any more, if so.
-    pub(crate) fn check(&self) -> Result<(), StorageError> {
-        match &self.poisoned {
-            Some(cause) => Err(StorageError::Poisoned { cause: cause.clone() }),
-            None => Ok(()),
-        }
-    }
-
-    /// Writes frames. Returns the position after each. Not durable before [`Self::sync`].
-    /// Frames that are too large are refused before anything is written.
-    pub(crate) fn write(&mut self, frames: &[Frame]) -> Result<Vec<LogPosition>, StorageError> {
-        self.check()?;
-        if let Some(bytes) = frames.iter().map(codec::body_bound).find(|bytes| *bytes > codec::MAX_BODY) {
-            return Err(StorageError::FrameTooLarge { bytes, limit: codec::MAX_BODY });
-        }
-        let before = self.end;
-        let result = self.try_write(frames);
-        match result {
-            // A file that could not grow holds what it held: the next write may find room.
-            Err(StorageError::Io { action: "extend", ref source, .. }) if source.kind() == ErrorKind::StorageFull && self.end == before => {
-                result
-            }
-            result => self.poison(result),
-        }
-    }
-
-    /// Makes everything written durable.
-    pub(crate) fn sync(&mut self) -> Result<(), StorageError> {
-        self.check()?;
-        let result = self.try_sync();
-        self.poison(result)
-    }
-
-    /// Begins to make everything written durable; [`Self::end_sync`] is told how it went. Writing goes on meanwhile.
-    pub(crate) fn begin_sync(&self) -> Sync {
-        let is_needed = self.files.end().0 < self.end;
-        Sync { file: is_needed.then(|| Arc::clone(&self.file)), path: self.files.path(self.first), end: self.end }
-    }
-
-    /// Ends what [`Self::begin_sync`] has begun.
-    pub(crate) fn end_sync(&mut self, synced: Result<u64, StorageError>) -> Result<(), StorageError> {
-        let end = self.poison(synced)?;
-        self.files.durable.fetch_max(end, Ordering::AcqRel);
-        Ok(())
-    }
-
-    fn poison<T>(&mut self, result: Result<T, StorageError>) -> Result<T, StorageError> {
-        if let Err(error) = &result {
-            self.poisoned = Some(error.to_string());
-        }
-        result
-    }
-
-    fn try_write(&mut self, frames: &[Frame]) -> Result<Vec<LogPosition>, StorageError> {
-        let mut buffer = std::mem::take(&mut self.buffer);
-        buffer.clear();
-        let mut ends = Vec::with_capacity(frames.len());
-        for frame in frames {
-            let start = buffer.len();
-            let position = self.end + start as u64;
-            codec::encode_frame(frame, LogPosition(position), self.files.end(), &mut buffer);
-            let end = position + (buffer.len() - start) as u64;
-            if end - self.first > self.segment_bytes && position > self.first {
-                // The frame begins a new segment; its position stays, but the durable end moves.
-                buffer.truncate(start);
-                self.flush(&mut buffer)?;
-                self.roll()?;
-                codec::encode_frame(frame, LogPosition(position), self.files.end(), &mut buffer);
-            }
-            ends.push(LogPosition(end));
-            if buffer.len() >= WRITE_BYTES {
-                self.flush(&mut buffer)?;
-                if self.end - self.files.end().0 > MAX_UNSYNCED {
-                    self.try_sync()?;
-                }
-            }
-        }
-        self.flush(&mut buffer)?;
-        if self.end - self.files.end().0 > MAX_UNSYNCED {
-            self.try_sync()?;
-        }
-        if buffer.capacity() <= WRITE_BYTES {
-            self.buffer = buffer;
-        }
-        Ok(ends)
-    }
-
-    /// Writes the buffer at the end.
-    fn flush(&mut self, buffer: &mut Vec<u8>) -> Result<(), StorageError> {
-        if buffer.is_empty() {
-            return Ok(());
-        }
-        let path = self.files.path(self.first);
-        let end = self.end + buffer.len() as u64;
-        if end > self.allocated {
-            let full = self.first + self.segment_bytes;
-            let allocated = end.max((end + PREALLOCATION).min(full));
-            let zeros = vec![0; usize::try_from(allocated - end).expect("bounded by PREALLOCATION")];
-            self.file.write_at(&zeros, end - self.first).map_err(StorageError::io("extend", &path))?;
-            self.allocated = allocated;
-        }
-        self.file.write_at(buffer, self.end - self.first).map_err(StorageError::io("write", &path))?;
-        self.end = end;
-        buffer.clear();
-        Ok(())
-    }
-
-    fn try_sync(&mut self) -> Result<(), StorageError> {
-        if self.files.end().0 < self.end {
-            self.file.sync_data().map_err(StorageError::io("sync", &self.files.path(self.first)))?;
-            self.files.durable.store(self.end, Ordering::Release);
-        }
-        Ok(())
-    }
-
-    /// Closes the last segment and begins the next.
-    fn roll(&mut self) -> Result<(), StorageError> {
-        self.try_sync()?;
-        self.file = self.files.create_segment(self.end)?;
-        self.first = self.end;
-        self.allocated = self.end;
-        Ok(())
-    }
-}
-
-impl LogFiles {
-    fn create_segment(&self, first: u64) -> Result<Arc<dyn DiskFile>, StorageError> {
-        let path = self.path(first);
-        let file = self.disk.create(&path).map_err(StorageError::io("create", &path))?;
-        self.disk.sync_dir(&self.directory).map_err(StorageError::io("sync", &self.directory))?;
-        self.segments.write().insert(first, Arc::clone(&file));
-        Ok(file)
-    }
-
-    /// Applies the frames of one segment from `position` on. Returns the position after the last.
-    fn replay(
-        &self,
-        first: u64,
-        file: &dyn DiskFile,
-        position: u64,
-        next: Option<u64>,
-        apply: &mut dyn FnMut(LogPosition, Frame) -> Result<(), StorageError>,
-    ) -> Result<u64, StorageError> {
-        let path = self.path(first);
-        let len = file.len().map_err(StorageError::io("read", &path))?;
-        let end = next.unwrap_or(first + len).min(first + len);
-        if end < position {
-            return Err(self.corrupt(first, first + len, "the file is too short"));
-        }
-        // Frames of an earlier process may be only in the system's cache: a second crash must not lose what is applied now.
-        if next.is_none() {
-            file.sync_data().map_err(StorageError::io("sync", &path))?;
-        }
-        let bytes = self.read_bytes(first, file, position, end - position)?;
-        let tail = self.replay_bytes(first, position, &bytes, apply)?;
-        match (tail, next) {
-            (Tail::Clean(end) | Tail::Torn(end), Some(next)) if end == next => Ok(end),
-            (Tail::Clean(end) | Tail::Torn(end), Some(_)) => Err(self.corrupt(first, end, "no frame where one was written")),
-            (Tail::Clean(end), None) => Ok(end),
-            (Tail::Torn(cut), None) => {
-                // Later frames must not meet the rest of older ones; it goes from front to back, so a crash leaves a torn tail again.
-                let zeros = vec![0; bytes.len() - (cut - position) as usize];
-                file.write_at(&zeros, cut - first).map_err(StorageError::io("write", &path))?;
-                file.sync_data().map_err(StorageError::io("sync", &path))?;
-                tracing::warn!(path = %path.display(), offset = cut - first, "cut a torn tail of the log");
-                Ok(cut)
+            if visit(LogPosition(position), frame)?.is_break() {
+                return Ok(position);
             }
         }
     }
 
-    fn replay_bytes(
-        &self,
-        first: u64,
-        start: u64,
-        bytes: &Bytes,
-        apply: &mut dyn FnMut(LogPosition, Frame) -> Result<(), StorageError>,
-    ) -> Result<Tail, StorageError> {
-        let mut at = 0;
-        while let Some((header, frame)) = whole_frame(bytes, at, start) {
-            let body = bytes.slice(at + HEADER..at + frame.len());
-            let frame = codec::decode_body(&body).ok_or_else(|| self.corrupt(first, header.position.0, "a frame with unknown content"))?;
-            at += HEADER + body.len();
-            apply(LogPosition(start + at as u64), frame)?;
+    /// Applies the valid frames from `position` on, up to `limit` or the end of the file.
+    fn replay(&self, position: u64, limit: u64, apply: Apply<'_>) -> Result<u64, StorageError> {
+        let file_end = self.file_end()?;
+        if file_end < position {
+            return Err(self.corrupt(file_end, "the file is too short"));
         }
-        let position = start + at as u64;
-        let rest = &bytes[at..];
-        if rest.iter().all(|byte| *byte == 0) {
-            return Ok(Tail::Clean(position));
+        self.walk(position, file_end.min(limit), &mut |after, frame| apply(after, frame).map(ControlFlow::Continue))
+    }
+
+    /// Replays a segment whose frames must reach the next one.
+    fn replay_closed(&self, position: u64, next: u64, apply: Apply<'_>) -> Result<u64, StorageError> {
+        let end = self.replay(position, next, apply)?;
+        if end < next {
+            let (next, between) = (segment_name(next), segment_name(end));
+            return Err(self.corrupt(end, format!("no valid frame, though the log goes on in {next}; or {between} is missing")));
         }
-        for candidate in memchr::memchr_iter(FIRST_BYTE, rest) {
-            if let Some((header, _)) = whole_frame(bytes, at + candidate, start)
-                && header.durable.0 > position
+        Ok(end)
+    }
+
+    /// Replays the last segment, and tells a torn tail from damage.
+    pub(crate) fn replay_last(&self, position: u64, synced_end: u64, apply: Apply<'_>) -> Result<Tail, StorageError> {
+        let end = self.replay(position, u64::MAX, apply)?;
+        if end < synced_end {
+            let what = format!("no valid frame, though the log was synced up to byte {}", synced_end - self.first);
+            return Err(self.corrupt(end, what));
+        }
+        let rest = self.read(end, self.file_end()? - end)?;
+        for at in memchr::memchr_iter(FIRST_BYTE, &rest) {
+            let header = Header::read(&rest[at..]).filter(|header| header.position.0 == end + at as u64 && header.durable.0 > end);
+            if let Some(header) = header
+                && rest.get(at..at + HEADER + header.body).is_some_and(|frame| header.verify(frame, self.seal))
             {
-                let what =
-                    format!("no whole frame, though one was durable when the frame at byte {} was written", header.position.0 - first);
-                return Err(self.corrupt(first, position, &what));
+                let later = header.position.0 - self.first;
+                return Err(self.corrupt(end, format!("no valid frame, though one was durable when the frame at byte {later} was written")));
             }
         }
-        Ok(Tail::Torn(position))
+        Ok(Tail { end: LogPosition(end), is_torn: rest.iter().any(|byte| *byte != 0) })
     }
-}
-
-/// The whole and undamaged frame at an offset of bytes that begin at position `start`, if there is one.
-fn whole_frame(bytes: &[u8], at: usize, start: u64) -> Option<(Header, &[u8])> {
-    let rest = &bytes[at..];
-    let header = Header::read(rest).filter(|header| header.position.0 == start + at as u64)?;
-    let frame = rest.get(..HEADER + header.body)?;
-    header.verify(frame).then_some((header, frame))
 }

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering as Atomic};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering as Atomic};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -25,7 +25,7 @@ use crate::version::Content;
 const ROW_OVERHEAD: usize = 96;
 
 /// One version of a row.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Row {
     relation: RelationId,
     key_len: u32,
@@ -122,6 +122,10 @@ pub(crate) struct Dropped {
 }
 
 impl Dropped {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.hi.as_ref().is_some_and(|hi| *hi <= self.lo)
+    }
+
     pub(crate) fn covers(&self, relation: RelationId, key: &[u8]) -> bool {
         self.relation == relation && *self.lo <= *key && self.hi.as_ref().is_none_or(|hi| key < &**hi)
     }
@@ -135,17 +139,21 @@ pub(crate) struct Memtable {
     /// The newest timestamp of any row.
     newest: AtomicU64,
     drops: ArcSwap<Vec<Dropped>>,
+    /// The size of the rows that drops have removed from it.
+    dropped_bytes: AtomicUsize,
     metadata: Mutex<BTreeMap<Bytes, Option<Bytes>>>,
     touched: AtomicBool,
 }
 
 impl Memtable {
-    pub(crate) fn new() -> Self {
+    /// An empty one, for an engine whose memtables are flushed at that size.
+    pub(crate) fn new(memtable_bytes_max: usize) -> Self {
         Self {
             rows: SkipMap::new(),
-            keys: KeyFilter::new(),
+            keys: KeyFilter::new(memtable_bytes_max),
             newest: AtomicU64::new(0),
             drops: ArcSwap::default(),
+            dropped_bytes: AtomicUsize::new(0),
             metadata: Mutex::default(),
             touched: AtomicBool::new(false),
         }
@@ -186,10 +194,29 @@ impl Memtable {
                 break;
             }
             next = entry.next();
+            self.dropped_bytes.fetch_add(entry.key().size(), Atomic::Relaxed);
             entry.remove();
         }
         self.touched.store(true, Atomic::Release);
         ROW_OVERHEAD + dropped.lo.len() + dropped.hi.as_ref().map_or(0, Bytes::len)
+    }
+
+    /// Adds everything that the next newer memtable has. Readers that hold both find each version twice, which changes no answer.
+    pub(crate) fn absorb(&self, newer: &Self) {
+        for dropped in newer.drops().iter() {
+            self.drop_range(dropped.clone());
+        }
+        for held in newer.rows() {
+            let row = held.key();
+            self.keys.add(row.relation, row.key());
+            self.rows.insert(row.clone(), ());
+        }
+        self.newest.fetch_max(newer.newest().0, Atomic::AcqRel);
+        self.metadata.lock().extend(newer.metadata_changes());
+    }
+
+    pub(crate) fn dropped_bytes(&self) -> usize {
+        self.dropped_bytes.load(Atomic::Relaxed)
     }
 
     /// Remembers a metadata change for the checkpoint. Returns by how much the memory grew, at most.

@@ -7,70 +7,76 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use common::ids::{GroupId, LogPosition, RelationId, TransactionId};
+use common::ids::{GroupId, LogPosition, RelationId, Timestamp, TransactionId};
 use parking_lot::{Condvar, Mutex, RwLock};
 
-use crate::base::{self, Base, Caches};
-use crate::checkpoint::{CheckpointState, Checkpointer, write_file};
+use crate::base::{BaseFiles, BaseView, guarded};
+use crate::checkpoint::{CheckpointState, Checkpointer};
 use crate::column_cache::ColumnCache;
-use crate::disk::{DirectoryLock, Disk};
+use crate::directory::{self, Format};
 use crate::engine::{EngineOptions, Group, RecoveredTransaction, Shared};
 use crate::error::StorageError;
-use crate::log::LogWriter;
+use crate::log::{LogFiles, LogWriter};
 use crate::memtable::Memtable;
+use crate::migration;
 use crate::record::{Frame, TransactionState};
+use crate::space::Space;
 use crate::transactions::{TransactionTable, Undone};
 use crate::version::{Content, VersionKey};
 use crate::view::Layers;
+use crate::witness::Witness;
 
-const FORMAT: &str = "FORMAT";
-const FORMAT_NEW: &str = "FORMAT.new";
-const LOCK: &str = "LOCK";
-/// Magic and version.
-const FORMAT_TEXT: &str = "partita data directory, format 1\n";
-/// What an empty directory may hold: what a crash in the first opening leaves, and what a fresh file system has.
-const IGNORED: [&str; 3] = [LOCK, FORMAT_NEW, "lost+found"];
+/// The bases of a directory, open.
+struct Opened {
+    checkpointer: Checkpointer,
+    groups: Vec<Group>,
+    /// How far each group's base has applied the log.
+    applied: Vec<LogPosition>,
+    /// The highest oldest snapshot by which versions were removed.
+    oldest_snapshot: Timestamp,
+}
 
 /// Opens everything but the thread.
 pub(crate) fn open(options: EngineOptions) -> Result<(Shared, Vec<RecoveredTransaction>), StorageError> {
-    let disk = Arc::clone(&options.disk);
-    let directory = options.dir.clone();
-    let lock = claim(&*disk, &directory)?;
-    let (log_directory, base_directory) = (directory.join("log"), directory.join("base"));
-    for path in [&log_directory, &base_directory] {
-        disk.create_dir(path).map_err(StorageError::io("create", path))?;
-    }
-    disk.sync_dir(&directory).map_err(StorageError::io("sync", &directory))?;
-    let state = CheckpointState::load(&*disk, &directory)?;
-    let writer = LogWriter::open(Arc::clone(&disk), &log_directory, options.segment_bytes, state.position)?;
-    let caches = Caches {
-        page_bytes: options.base_cache_bytes,
-        columns: Arc::new(ColumnCache::new(options.column_cache_bytes, options.column_block_rows)),
-    };
-    let (checkpointer, groups, applied) = open_bases(&options, &base_directory, &caches)?;
-    let files = writer.files();
+    let (disk, directory) = (Arc::clone(&options.disk), options.dir.clone());
+    disk.create_dir(&directory).map_err(StorageError::io("create", &directory))?;
+    // Not even LOCK is created in a directory that is not ours.
+    Format::read(&*disk, &directory)?;
+    let lock = directory::lock(&*disk, &directory)?;
+    let identity = migration::make_current(&disk, &directory)?;
+    directory::sync(&*disk, &directory)?;
+    let state = CheckpointState::load(&*disk, &directory, Format::Current(identity))?;
+    let witness = Witness::open(&*disk, &directory, identity.id)?;
+    witness.check_against(&state)?;
+    let files = Arc::new(LogFiles::open(Arc::clone(&disk), &directory.join(directory::LOG), identity.seal(), Some(witness.mark()))?);
+    let columns = Arc::new(ColumnCache::new(options.column_cache_bytes, options.column_block_rows));
+    let bases =
+        BaseFiles { page_bytes: options.base_cache_bytes, columns, ..BaseFiles::offline(Arc::clone(&disk), &directory, identity.id) };
+    let opened = open_bases(&options, &bases, &state)?;
+    let space = Arc::new(Space::open(Arc::clone(&disk), &directory));
     let transactions = TransactionTable::new();
     for (id, entry) in state.transactions {
         transactions.restore(id, entry);
     }
     let shared = Shared {
         directory,
-        base_directory,
-        caches,
+        bases,
+        witness,
         memtable_bytes_max: options.memtable_bytes_max,
         disk,
-        groups,
+        groups: opened.groups,
         transactions: Arc::new(transactions),
         hold: AtomicU64::new(files.start().0),
-        files,
         syncing: Mutex::default(),
-        append: Mutex::new(writer),
-        checkpointer: Mutex::new(checkpointer),
+        append: Mutex::new(LogWriter::new(Arc::clone(&files), Arc::clone(&space), options.segment_bytes)),
+        files,
+        space,
+        checkpointer: Mutex::new(opened.checkpointer),
         control: Mutex::default(),
         work: Condvar::new(),
         room: Condvar::new(),
         last_timestamp: AtomicU64::new(state.last_timestamp.0),
-        oldest_snapshot: AtomicU64::new(state.oldest_snapshot.0),
+        oldest_snapshot: AtomicU64::new(opened.oldest_snapshot.0),
         decided_up_to: RwLock::default(),
         checkpoint_position: AtomicU64::new(state.position.0),
         active_bytes: AtomicUsize::new(0),
@@ -82,52 +88,48 @@ pub(crate) fn open(options: EngineOptions) -> Result<(Shared, Vec<RecoveredTrans
         has_thread: !common::simulation::is_active(),
         _lock: lock,
     };
-    replay(&shared, &applied)?;
+    replay(&shared, state.position, &opened.applied)?;
+    let end = shared.files.end().0;
+    let witnessed = shared.witness.advance(|mark| {
+        (mark.checkpoint, mark.last_segment, mark.synced_end) = (mark.checkpoint.max(state.number), shared.files.last_segment(), end);
+    });
+    witnessed.or_else(|error| if error.is_disk_full() { Ok(()) } else { Err(error) })?;
+    shared.files.remove_leftovers()?;
     let recovered = recovered(&shared)?;
     Ok((shared, recovered))
 }
 
-/// Opens the bases that are there. Also returns how far each has applied the log.
-fn open_bases(
-    options: &EngineOptions,
-    directory: &Path,
-    caches: &Caches,
-) -> Result<(Checkpointer, Vec<Group>, Vec<LogPosition>), StorageError> {
-    let disk = &*options.disk;
-    let mut checkpointer = Checkpointer::default();
-    let mut groups: Vec<_> =
-        (0..options.groups).map(|_| Group { layers: ArcSwap::from_pointee(Layers::empty()), metadata: RwLock::default() }).collect();
-    let mut applied = vec![LogPosition::default(); groups.len()];
-    for name in disk.list(directory).map_err(StorageError::io("list", directory))? {
-        let Some(id) = base::parse_name(&name) else {
-            // What a crash in the making of a base leaves.
-            let path = directory.join(&name);
-            if name.ends_with(".redb.new") {
-                disk.remove(&path).map_err(StorageError::io("remove", &path))?;
-            }
-            continue;
-        };
-        let Some(group) = groups.get_mut(id.0 as usize) else {
+fn open_bases(options: &EngineOptions, bases: &BaseFiles, state: &CheckpointState) -> Result<Opened, StorageError> {
+    let memtable_bytes_max = options.memtable_bytes_max;
+    let empty = |_| Group { layers: ArcSwap::from_pointee(Layers::empty(memtable_bytes_max)), metadata: RwLock::default() };
+    let mut opened = Opened {
+        checkpointer: Checkpointer::default(),
+        groups: (0..options.groups).map(empty).collect(),
+        applied: vec![LogPosition::default(); options.groups as usize],
+        oldest_snapshot: state.oldest_snapshot,
+    };
+    bases.remove_leftovers()?;
+    for (id, sequence_min) in state.expected_bases(bases.list()?) {
+        let base = bases.open(id, sequence_min)?;
+        let Some(group) = opened.groups.get_mut(id.0 as usize) else {
             return Err(StorageError::TooFewGroups { path: options.dir.clone(), found: id, groups: options.groups });
         };
-        let base = Base::open(disk, directory, id, caches)?;
         let state = base.state()?;
-        applied[id.0 as usize] = state.applied;
-        *group.metadata.get_mut() = state.metadata.into_iter().map(|(key, value)| (Bytes::from(key), Bytes::from(value))).collect();
-        for (transaction, count) in state.tagged {
-            *checkpointer.tagged.entry(TransactionId(transaction)).or_default() += count;
-        }
-        let layers = Layers { active: Arc::new(Memtable::new()), frozen: None, base: Some(Arc::new(base.view()?)) };
+        opened.applied[id.0 as usize] = state.applied;
+        opened.oldest_snapshot = opened.oldest_snapshot.max(state.oldest);
+        *group.metadata.get_mut() = base.metadata()?.into_iter().map(|(key, value)| (Bytes::from(key), Bytes::from(value))).collect();
+        let layers = Layers { active: Arc::new(Memtable::new(memtable_bytes_max)), frozen: None, base: Some(Arc::new(base.view()?)) };
         group.layers = ArcSwap::from_pointee(layers);
-        checkpointer.bases.insert(id, base);
+        opened.checkpointer.bases.insert(id, base);
     }
-    Ok((checkpointer, groups, applied))
+    Ok(opened)
 }
 
-/// Applies the log behind the last checkpoint. Memory stays bounded: full memtables are folded on the way.
-fn replay(shared: &Shared, applied: &[LogPosition]) -> Result<(), StorageError> {
-    let mut writer = shared.append.lock();
-    writer.recover(&mut |end, frame: Frame| {
+/// Applies the log after the last checkpoint. Full memtables are flushed on the way; if that fails, they hold what they held before the restart.
+fn replay(shared: &Shared, from: LogPosition, applied: &[LogPosition]) -> Result<(), StorageError> {
+    shared.files.verify_before(from)?;
+    shared.files.sync_last()?;
+    let tail = shared.files.replay(from, shared.witness.mark().synced_end, &mut |end, frame: Frame| {
         for (id, record) in &frame {
             let number = id.0 as usize;
             let Some(group) = shared.groups.get(number) else {
@@ -138,17 +140,26 @@ fn replay(shared: &Shared, applied: &[LogPosition]) -> Result<(), StorageError> 
         }
         if shared.active_bytes.load(Ordering::Acquire) > 2 * shared.memtable_bytes_max {
             let mut checkpointer = shared.checkpointer.lock();
-            shared.freeze(&mut checkpointer, end);
-            shared.finish_checkpoint(&mut checkpointer)?;
+            let state = shared.freeze(&mut checkpointer, end);
+            if let Err(error) = shared.finish_checkpoint(&mut checkpointer, state) {
+                tracing::warn!(%error, "a checkpoint during recovery failed");
+            }
         }
         Ok(())
     })?;
-    let end = writer.end();
-    if let Some(furthest) = applied.iter().max().filter(|furthest| **furthest > end) {
-        let directory = shared.directory.join("log");
-        return Err(StorageError::corrupt(&directory, end.0, format!("the log ends here, but a base has it to {furthest}")));
+    for (number, applied) in (0..).zip(applied) {
+        check_not_ahead(&shared.bases.path(GroupId(number)), *applied, tail.end)?;
     }
-    Ok(())
+    shared.append.lock().resume(tail)
+}
+
+/// Fails if the base at `path` has applied more of the log than there is.
+pub(crate) fn check_not_ahead(path: &Path, applied: LogPosition, log_end: LogPosition) -> Result<(), StorageError> {
+    if applied <= log_end {
+        return Ok(());
+    }
+    let what = format!("it has the log up to position {applied}, but the log ends at {log_end}");
+    Err(StorageError::Foreign { path: path.to_path_buf(), what })
 }
 
 type Keys = BTreeSet<(GroupId, RelationId, Bytes)>;
@@ -170,7 +181,6 @@ fn recovered(shared: &Shared) -> Result<Vec<RecoveredTransaction>, StorageError>
         return Ok(found.into_values().collect());
     }
     let checkpointer = shared.checkpointer.lock();
-    let stored = prepared.keys().any(|id| checkpointer.tagged.contains_key(id));
     for (number, group) in shared.groups.iter().enumerate() {
         let id = GroupId(u32::try_from(number).expect("there are u32 groups"));
         let layers = group.layers.load();
@@ -182,15 +192,10 @@ fn recovered(shared: &Shared) -> Result<Vec<RecoveredTransaction>, StorageError>
                 keys.insert((id, row.relation(), Bytes::copy_from_slice(row.key())));
             }
         }
-        let Some(base) = layers.base.as_ref().filter(|_| stored) else { continue };
-        for version in base.versions.range::<&[u8]>(..).map_err(StorageError::base(id))? {
-            let (key, content) = version.map_err(StorageError::base(id))?;
-            let tag = Content::decode(content.value()).and_then(|content| content.tag);
-            if let Some((undone, keys)) = tag.and_then(|tag| prepared.get_mut(&tag))
-                && undone.span_of(VersionKey::timestamp(key.value())).is_none()
-            {
-                keys.insert((id, VersionKey::relation(key.value()), Bytes::copy_from_slice(VersionKey::key(key.value()))));
-            }
+        if let (Some(base), Some(view)) = (checkpointer.bases.get(&id), &layers.base)
+            && base.tagged()?.iter().any(|tag| prepared.contains_key(tag))
+        {
+            guarded(|| add_stored_keys(view, id, &mut prepared))?;
         }
     }
     for (id, (_, keys)) in prepared {
@@ -201,26 +206,16 @@ fn recovered(shared: &Shared) -> Result<Vec<RecoveredTransaction>, StorageError>
     Ok(found.into_values().collect())
 }
 
-/// Takes the directory for this process, or says why not.
-fn claim(disk: &dyn Disk, directory: &Path) -> Result<DirectoryLock, StorageError> {
-    disk.create_dir(directory).map_err(StorageError::io("create", directory))?;
-    let names = disk.list(directory).map_err(StorageError::io("list", directory))?;
-    let is_new = !names.iter().any(|name| name == FORMAT);
-    if is_new && names.iter().any(|name| !IGNORED.contains(&name.as_str())) {
-        return Err(StorageError::NotOurs { path: directory.to_path_buf() });
+/// Adds the keys that prepared transactions have written in a base.
+fn add_stored_keys(base: &BaseView, id: GroupId, prepared: &mut BTreeMap<TransactionId, (Undone, Keys)>) -> Result<(), StorageError> {
+    for version in base.versions.range::<&[u8]>(..).map_err(StorageError::base(&base.path))? {
+        let (key, content) = version.map_err(StorageError::base(&base.path))?;
+        let tag = Content::decode(content.value()).and_then(|content| content.tag);
+        if let Some((undone, keys)) = tag.and_then(|tag| prepared.get_mut(&tag))
+            && undone.span_of(VersionKey::timestamp(key.value())).is_none()
+        {
+            keys.insert((id, VersionKey::relation(key.value()), Bytes::copy_from_slice(VersionKey::key(key.value()))));
+        }
     }
-    let path = directory.join(LOCK);
-    let Some(lock) = disk.lock(&path).map_err(StorageError::io("lock", &path))? else {
-        return Err(StorageError::InUse { path: directory.to_path_buf() });
-    };
-    if is_new {
-        write_file(disk, directory, FORMAT_NEW, FORMAT, FORMAT_TEXT.as_bytes())?;
-    }
-    let path = directory.join(FORMAT);
-    let found = disk.read(&path).map_err(StorageError::io("read", &path))?;
-    if found != FORMAT_TEXT.as_bytes() {
-        let found = String::from_utf8_lossy(&found[..found.len().min(60)]).trim_end().to_owned();
-        return Err(StorageError::Format { path: directory.to_path_buf(), found, expected: FORMAT_TEXT.trim_end().to_owned() });
-    }
-    Ok(lock)
+    Ok(())
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use common::ids::{OwnWrites, RelationId, Timestamp, TransactionId};
 use redb::ReadableTable;
 
-use crate::base::BaseView;
+use crate::base::{BaseView, guarded};
 use crate::columns::RowLayout;
 use crate::error::StorageError;
 use crate::memtable::Memtable;
@@ -82,8 +82,8 @@ pub(crate) struct Layers {
 }
 
 impl Layers {
-    pub(crate) fn empty() -> Self {
-        Self { active: Arc::new(Memtable::new()), frozen: None, base: None }
+    pub(crate) fn empty(memtable_bytes_max: usize) -> Self {
+        Self { active: Arc::new(Memtable::new(memtable_bytes_max)), frozen: None, base: None }
     }
 }
 
@@ -209,7 +209,7 @@ impl View {
         if let Some(base) = layers.base.as_ref().filter(|_| !hidden)
             && found.as_ref().is_none_or(|found| found.written <= base_newest)
         {
-            found = Found::newer(found, get_in_base(base, relation, key, &mut reader, gap)?);
+            found = Found::newer(found, guarded(|| get_in_base(base, relation, key, &mut reader, gap))?);
         }
         Ok(found.map_or(ReadOutcome::Missing, |found| found.outcome))
     }
@@ -224,7 +224,7 @@ impl View {
         visit: &mut Visitor<'_>,
     ) -> Result<ScanEnd, StorageError> {
         let reader = Reader::new(&self.transactions, at, own);
-        scan::scan(&self.layers, range, reader, visit)
+        guarded(|| scan::scan(&self.layers, range, reader, visit))
     }
 
     /// As [`Self::scan`], forward, with columns where the base has (or now gets) them and rows elsewhere; see [`Piece`]. `progress` is handed from call to
@@ -237,14 +237,24 @@ impl View {
         progress: &mut Progress,
         visit: &mut ColumnVisitor<'_>,
     ) -> Result<ScanEnd, StorageError> {
-        columns::ColumnScan { view: self, relation: range.relation, hi: range.hi, at, own, layout, progress }.run(range.lo, visit)
+        let mut scan = columns::ColumnScan { view: self, relation: range.relation, hi: range.hi, at, own, layout, progress };
+        guarded(|| scan.run(range.lo, visit))
     }
 }
 
 impl View {
     /// Whether somebody but `own` has committed a change to the range's keys after `since`, or has voted for one.
     pub fn has_changed(&self, range: ScanRange<'_>, since: Timestamp, own: TransactionId) -> Result<bool, StorageError> {
-        changes::has_changed(&self.layers, &self.transactions, range, since, own)
+        guarded(|| changes::has_changed(&self.layers, &self.transactions, range, since, own))
+    }
+
+    /// Whether anything of a relation may be stored, visible or not: deleted rows count, and so does a page that cannot be read.
+    pub fn may_have_versions(&self, relation: RelationId) -> bool {
+        let in_memory =
+            |memtable: &Memtable| memtable.seek(relation, &[], Timestamp::MAX).is_some_and(|held| held.key().relation() == relation);
+        let in_base = |base: &BaseView| !matches!(base.bytes_in(relation, &[], None, 1), Ok(0));
+        let layers = &*self.layers;
+        in_memory(&layers.active) || layers.frozen.as_deref().is_some_and(in_memory) || layers.base.as_deref().is_some_and(in_base)
     }
 }
 
@@ -280,8 +290,8 @@ fn get_in_base(
         return Ok(None);
     }
     let mut is_first = true;
-    let mut cursor = base.versions.lower_bound(Bound::Included(&*place)).map_err(StorageError::base(base.group))?;
-    while let Some((encoded, content)) = cursor.next().map_err(StorageError::base(base.group))? {
+    let mut cursor = base.versions.lower_bound(Bound::Included(&*place)).map_err(StorageError::base(&base.path))?;
+    while let Some((encoded, content)) = cursor.next().map_err(StorageError::base(&base.path))? {
         let encoded = encoded.value();
         if VersionKey::relation(encoded) != relation || VersionKey::key(encoded) != key {
             if is_first {
@@ -311,5 +321,5 @@ fn content_of<'a>(base: &BaseView, bytes: &'a [u8]) -> Result<Content<'a>, Stora
 
 #[cold]
 fn corrupt_base(base: &BaseView) -> StorageError {
-    StorageError::base::<redb::Error>(base.group)(redb::Error::Corrupted("a version with unknown content".to_owned()))
+    StorageError::malformed(&base.path, "a version with unknown content")
 }

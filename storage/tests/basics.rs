@@ -352,7 +352,8 @@ fn the_log_is_readable_until_it_is_released() {
     assert_eq!(engine.read_log(positions[50], 1).unwrap(), all[50..51]);
     assert_eq!(engine.read_log(positions[50], 10_000).unwrap(), all[50..54]);
     assert_eq!(engine.read_log(positions[100], 10_000).unwrap(), []);
-    assert!(matches!(engine.read_log(LogPosition(positions[50].0 + 1), 1), Err(StorageError::NoSuchPosition { .. })));
+    assert!(matches!(engine.read_log(LogPosition(positions[50].0 + 1), 1), Err(StorageError::Corrupt { .. })));
+    assert!(matches!(engine.read_log(LogPosition(positions[100].0 + 1), 1), Err(StorageError::NoSuchPosition { .. })));
     engine.checkpoint().unwrap();
     assert_eq!(engine.log_start(), LogPosition(0));
     engine.hold_log(positions[60]);

@@ -59,6 +59,16 @@ fn five_frames() -> (tempfile::TempDir, Vec<u64>) {
     (dir, ends)
 }
 
+/// As [`five_frames`], but the power failed during the last sync: the witness knows of four frames. Also returns the witness.
+fn five_frames_of_which_four_are_synced() -> (tempfile::TempDir, Vec<u64>, Vec<u8>) {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = Engine::open(options(dir.path())).unwrap();
+    let mut ends: Vec<_> = (1..=4).map(|at| engine.append(&[frame(at)]).unwrap().0).collect();
+    ends.push(engine.append_buffered(&[frame(5)]).unwrap().0);
+    let witness = fs::read(dir.path().join("SYNCED")).unwrap();
+    (dir, ends, witness)
+}
+
 /// Opens, checks which frames are there, appends frame 9, and opens again.
 fn check_and_go_on(dir: &Path, expected: &[u64]) {
     let engine = Engine::open(options(dir)).unwrap();
@@ -72,7 +82,7 @@ fn check_and_go_on(dir: &Path, expected: &[u64]) {
 
 #[test]
 fn a_tail_cut_at_any_byte_loses_only_its_frame() {
-    let (dir, ends) = five_frames();
+    let (dir, ends, witness) = five_frames_of_which_four_are_synced();
     let path = segments(dir.path()).remove(0);
     let whole = fs::read(&path).unwrap();
     for cut in ends[3]..ends[4] {
@@ -81,16 +91,15 @@ fn a_tail_cut_at_any_byte_loses_only_its_frame() {
             if zeros {
                 bytes.resize(whole.len(), 0);
             }
-            let copy = tempfile::tempdir().unwrap();
-            Engine::open(options(copy.path())).unwrap();
-            fs::write(copy.path().join("log").join(path.file_name().unwrap()), bytes).unwrap();
-            check_and_go_on(copy.path(), &[1, 2, 3, 4]);
+            fs::write(&path, bytes).unwrap();
+            fs::write(dir.path().join("SYNCED"), &witness).unwrap();
+            check_and_go_on(dir.path(), &[1, 2, 3, 4]);
         }
     }
 }
 
 #[test]
-fn a_damaged_last_frame_is_cut_and_any_other_is_an_error() {
+fn a_damaged_frame_that_was_acknowledged_is_an_error_even_if_it_is_the_last() {
     let (dir, ends) = five_frames();
     let path = segments(dir.path()).remove(0);
     let whole = fs::read(&path).unwrap();
@@ -98,11 +107,6 @@ fn a_damaged_last_frame_is_cut_and_any_other_is_an_error() {
         let mut bytes = whole.clone();
         bytes[at as usize] ^= 0x10;
         fs::write(&path, &bytes).unwrap();
-        if at >= ends[3] {
-            let engine = Engine::open(options(dir.path())).unwrap();
-            assert_eq!(frames(&engine), [1, 2, 3, 4]);
-            continue;
-        }
         let start = ends.iter().rev().find(|end| **end <= at).copied().unwrap_or(0);
         let error = Engine::open(options(dir.path())).unwrap_err();
         assert_eq!(error.sqlstate(), SqlState::DATA_CORRUPTED);
@@ -112,6 +116,38 @@ fn a_damaged_last_frame_is_cut_and_any_other_is_an_error() {
     }
     fs::write(&path, &whole).unwrap();
     check_and_go_on(dir.path(), &[1, 2, 3, 4, 5]);
+}
+
+#[test]
+fn a_witness_that_is_behind_leaves_it_to_later_frames_to_show_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = Engine::open(options(dir.path())).unwrap();
+    let witness = fs::read(dir.path().join("SYNCED")).unwrap();
+    engine.append(&[frame(1)]).unwrap();
+    engine.append(&[frame(2)]).unwrap();
+    drop(engine);
+    fs::write(dir.path().join("SYNCED"), witness).unwrap();
+    let path = segments(dir.path()).remove(0);
+    let mut bytes = fs::read(&path).unwrap();
+    bytes[30] ^= 1;
+    fs::write(&path, bytes).unwrap();
+    assert!(matches!(Engine::open(options(dir.path())), Err(StorageError::Corrupt { offset: 0, .. })));
+}
+
+#[test]
+fn a_write_that_fails_and_is_voided_never_reappears() {
+    let dir = tempfile::tempdir().unwrap();
+    let disk = FaultDisk::new();
+    let engine = Engine::open(EngineOptions { disk: Arc::new(disk.clone()), ..options(dir.path()) }).unwrap();
+    engine.append(&[frame(1)]).unwrap();
+    disk.fail_once_at(disk.operations());
+    assert_eq!(engine.append(&[frame(2), frame(3)]).unwrap_err().sqlstate(), SqlState::DISK_FULL);
+    engine.append(&[frame(4)]).unwrap();
+    // If the disk also refuses to void it, the outcome is unknown.
+    disk.fail_at(FaultPoint { after: disk.operations(), torn_permille: 1_000 });
+    assert_eq!(engine.append(&[frame(5)]).unwrap_err().sqlstate(), SqlState::STATEMENT_COMPLETION_UNKNOWN);
+    drop(engine);
+    assert_eq!(frames(&Engine::open(options(dir.path())).unwrap()), [1, 4, 5]);
 }
 
 #[test]
@@ -175,7 +211,7 @@ fn a_log_that_ends_before_the_checkpoint_is_an_error() {
     fs::write(&path, b"").unwrap();
     assert!(matches!(Engine::open(options(dir.path())), Err(StorageError::Corrupt { .. })));
     fs::remove_file(&path).unwrap();
-    assert!(matches!(Engine::open(options(dir.path())), Err(StorageError::Corrupt { .. })));
+    assert!(matches!(Engine::open(options(dir.path())), Err(StorageError::Missing { path: missing }) if missing == path));
 }
 
 #[test]
@@ -191,6 +227,7 @@ fn a_full_disk_refuses_what_has_no_room_until_there_is_some() {
     assert_eq!((refused.sqlstate(), refused.hint().as_deref()), (SqlState::DISK_FULL, Some("Check free disk space.")));
     assert_eq!(engine.append(&[frame(0)]).unwrap_err().sqlstate(), SqlState::DISK_FULL);
     assert_eq!(frames(&engine), written);
+    engine.append(&[]).unwrap();
     disk.set_full(false);
     engine.append(&[frame(99)]).unwrap();
     written.push(99);
@@ -207,7 +244,8 @@ fn after_a_failed_sync_nothing_is_appended_any_more() {
     // The next write works, its sync does not.
     disk.fail_at(FaultPoint { after: disk.operations() + 1, torn_permille: 0 });
     let error = engine.append(&[frame(2)]).unwrap_err();
-    assert_eq!(error.sqlstate(), SqlState::IO_ERROR);
+    assert_eq!(error.sqlstate(), SqlState::STATEMENT_COMPLETION_UNKNOWN);
+    assert!(matches!(engine.append(&[]), Err(StorageError::Poisoned { .. })));
     assert!(matches!(engine.append(&[frame(3)]), Err(StorageError::Poisoned { .. })));
     assert!(matches!(engine.append_buffered(&[frame(3)]), Err(StorageError::Poisoned { .. })));
     assert_eq!(frames(&engine), [1]);

@@ -1,16 +1,16 @@
-//! A disk that stops working at a chosen write or sync, or is full for a while, for tests.
+//! A disk that stops working at a chosen write or sync, or is out of space or descriptors for a while, for tests.
 //!
 //! The failing write may leave a part of its bytes, as a torn write does. After the failure nothing reaches the files any more: not by writes, not by
 //! renames. [`FaultDisk::lose_unsynced`] then also takes back the writes that no sync made durable, as a power failure may.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::{DirectoryLock, Disk, DiskFile, RealDisk};
+use super::{DirectoryLock, Disk, DiskFile, DiskSpace, RealDisk};
 
 /// Which operation fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,6 +46,11 @@ struct State {
     fault: Option<FaultPoint>,
     failed: bool,
     full: bool,
+    /// A directory, and how many bytes its files may take.
+    capacity: Option<(PathBuf, u64)>,
+    out_of_descriptors: bool,
+    /// The number of one operation that fails while the disk goes on working.
+    hiccup: Option<u64>,
     unsynced: Vec<Undo>,
 }
 
@@ -79,8 +84,28 @@ impl State {
             self.failed = true;
             return Err(failure());
         }
-        Ok(())
+        if self.hiccup == Some(number) { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
+
+    fn take_descriptor(&self) -> io::Result<()> {
+        if self.out_of_descriptors { Err(rustix::io::Errno::MFILE.into()) } else { Ok(()) }
+    }
+
+    fn space(&self) -> Option<DiskSpace> {
+        let (directory, capacity) = self.capacity.as_ref()?;
+        Some(DiskSpace { capacity: *capacity, available: capacity.saturating_sub(used(directory)) })
+    }
+}
+
+/// The disk space of all files under a directory.
+fn used(directory: &Path) -> u64 {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let bytes = |entry: std::fs::DirEntry| match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => used(&entry.path()),
+        Ok(metadata) => metadata.blocks() * super::BLOCK_BYTES,
+        Err(_) => 0,
+    };
+    entries.map(bytes).sum()
 }
 
 impl FaultDisk {
@@ -97,6 +122,26 @@ impl FaultDisk {
     /// Lets no file grow, or lets them grow again.
     pub fn set_full(&self, full: bool) {
         self.state.lock().full = full;
+    }
+
+    /// Limits the space of all files under `directory`, like a small file system.
+    pub fn set_capacity(&self, directory: &Path, bytes: u64) {
+        self.state.lock().capacity = Some((directory.to_path_buf(), bytes));
+    }
+
+    /// The disk space of all files under a directory.
+    pub fn used(directory: &Path) -> u64 {
+        used(directory)
+    }
+
+    /// Lets no file or directory be opened, or lets them be opened again.
+    pub fn set_out_of_descriptors(&self, out: bool) {
+        self.state.lock().out_of_descriptors = out;
+    }
+
+    /// Lets one operation, counted from the beginning, fail for lack of space. Those after it work.
+    pub fn fail_once_at(&self, operation: u64) {
+        self.state.lock().hiccup = Some(operation);
     }
 
     /// How many operations were counted.
@@ -139,6 +184,22 @@ impl FaultFile {
         state.unsynced.push(Undo { file: Arc::clone(&self.file), inode: self.inode, offset, before });
         Ok(())
     }
+
+    /// Fails if a write needs more space than there is. Zeros inside the file count as allocated unless it has holes.
+    fn check_room(&self, state: &State, len: usize, offset: u64) -> io::Result<()> {
+        let file_len = self.file.len()?;
+        let mut needed = (offset + len as u64).saturating_sub(file_len.max(offset));
+        if state.full && needed > 0 {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        let Some(space) = state.space().filter(|space| space.available < len as u64) else { return Ok(()) };
+        if needed == 0 && self.file.allocated()? < file_len {
+            let mut before = vec![0; len];
+            self.file.read_at(&mut before, offset)?;
+            needed = if before.iter().all(|byte| *byte == 0) { len as u64 } else { 0 };
+        }
+        if needed > space.available { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+    }
 }
 
 impl DiskFile for FaultFile {
@@ -148,9 +209,7 @@ impl DiskFile for FaultFile {
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut state = self.state.lock();
-        if state.full && offset + bytes.len() as u64 > self.file.len()? {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
+        self.check_room(&state, bytes.len(), offset)?;
         let failed_before = state.failed;
         match state.step() {
             Ok(()) => {
@@ -186,14 +245,32 @@ impl DiskFile for FaultFile {
         state.unsynced.retain(|undo| undo.inode != self.inode || undo.end() <= len);
         self.file.set_len(len)
     }
+
+    fn allocated(&self) -> io::Result<u64> {
+        self.file.allocated()
+    }
+
+    fn allocate(&self, len: u64) -> io::Result<()> {
+        let mut state = self.state.lock();
+        self.check_room(&state, usize::try_from(len).unwrap_or(usize::MAX), 0)?;
+        state.step()?;
+        self.file.allocate(len)
+    }
+
+    fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.state.lock().step()?;
+        self.file.punch_hole(offset, len)
+    }
 }
 
 impl Disk for FaultDisk {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        self.state.lock().take_descriptor()?;
         self.wrap(path, RealDisk.open(path)?)
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        self.state.lock().take_descriptor()?;
         self.state.lock().step()?;
         self.wrap(path, RealDisk.create(path)?)
     }
@@ -221,10 +298,15 @@ impl Disk for FaultDisk {
     }
 
     fn sync_dir(&self, _path: &Path) -> io::Result<()> {
+        self.state.lock().take_descriptor()?;
         self.state.lock().step()
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<DirectoryLock>> {
         RealDisk.lock(path)
+    }
+
+    fn space(&self, _directory: &Path) -> Option<DiskSpace> {
+        self.state.lock().space()
     }
 }

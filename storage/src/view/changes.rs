@@ -73,8 +73,8 @@ fn in_memory(memtable: &Memtable, range: &ScanRange<'_>, judge: &mut Judge<'_>) 
 fn in_base(base: &BaseView, range: &ScanRange<'_>, judge: &mut Judge<'_>) -> Result<bool, StorageError> {
     let (lower, upper) = base::bounds(range.relation, range.lo, range.hi);
     let bounds = (Bound::Included(&*lower), upper.as_ref().map(|upper| &**upper));
-    for version in base.versions.range::<&[u8]>(bounds).map_err(StorageError::base(base.group))? {
-        let (key, content) = version.map_err(StorageError::base(base.group))?;
+    for version in base.versions.range::<&[u8]>(bounds).map_err(StorageError::base(&base.path))? {
+        let (key, content) = version.map_err(StorageError::base(&base.path))?;
         if judge.is_change(crate::version::VersionKey::timestamp(key.value()), content_of(base, content.value())?.tag) {
             return Ok(true);
         }

@@ -3,10 +3,11 @@
 //!
 //! A scan goes from stretch to stretch. For each it takes the block that is there, or makes one of the next rows ([`crate::EngineOptions::column_block_rows`]). It reads rows instead
 //! where the reader's snapshot is older than the block, where the base has undecided or aborted versions, where a memtable decides a key with a version that is
-//! not newer than the block (rows copied with their old timestamps), where more than [`OVERLAY_ROWS_MAX`] rows of memtables
+//! not newer than the block (rows copied with their old timestamps), where more than [`OVERLAY_ROWS_MAX`] rows or [`BLOCK_BYTES`] of memtables
 //! are in the stretch, while a fold is under way, and where a reader must wait. A short scan does not make blocks: it may never be repeated.
 
 use std::ops::{Bound, ControlFlow};
+use std::path::Path;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, BinaryArray, BinaryBuilder};
@@ -308,19 +309,22 @@ struct Overlay<'a> {
     /// The block's first row that is not in order yet.
     next: usize,
     decided: usize,
+    /// The stored size of the memtables' rows so far.
+    bytes: usize,
     failure: Option<RowError>,
 }
 
 impl<'a> Overlay<'a> {
     fn new(contents: &'a Contents, layout: &RowLayout, from: usize) -> Self {
         let order = Vec::with_capacity(contents.rows());
-        Self { contents, fresh: RowColumns::new(layout), order, next: from, decided: 0, failure: None }
+        Self { contents, fresh: RowColumns::new(layout), order, next: from, decided: 0, bytes: 0, failure: None }
     }
 
     /// Takes what the memtables say of a key; they come in order.
     fn take(&mut self, version: &Version<'_>, at: Timestamp) -> ControlFlow<()> {
         self.decided += 1;
-        if self.decided > OVERLAY_ROWS_MAX || version.written() <= self.contents.newest {
+        self.bytes += version.value().map_or(0, <[u8]>::len);
+        if self.decided > OVERLAY_ROWS_MAX || self.bytes > BLOCK_BYTES || version.written() <= self.contents.newest {
             return ControlFlow::Break(());
         }
         let place = self.contents.row_at(version.key());
@@ -373,12 +377,12 @@ fn read(
     let mut judge = Reader::new(transactions, Timestamp::MAX, None);
     let (lower, upper) = base::bounds(relation, lo, hi);
     let bounds = (Bound::Included(&*lower), upper.as_ref().map(|upper| &**upper));
-    let mut versions = base.versions.range::<&[u8]>(bounds).map_err(StorageError::base(base.group))?;
+    let mut versions = base.versions.range::<&[u8]>(bounds).map_err(StorageError::base(&base.path))?;
     let mut reading =
         Reading { base, rows: RowColumns::new(layout), keys: BinaryBuilder::new(), count: 0, bytes: 0, newest: Timestamp::MIN };
     let mut pending: Option<Held> = None;
     let (mut end, mut is_clean) = (None, true);
-    while let Some((encoded, content)) = versions.next().transpose().map_err(StorageError::base(base.group))? {
+    while let Some((encoded, content)) = versions.next().transpose().map_err(StorageError::base(&base.path))? {
         let key = VersionKey::key(encoded.value());
         let is_older = pending.as_ref().is_some_and(|(pending, ..)| VersionKey::key(pending.value()) == key);
         let tag = content_of(base, content.value())?.tag;
@@ -444,12 +448,12 @@ impl Reading<'_> {
 }
 
 fn corrupt(base: &BaseView, error: &RowError) -> StorageError {
-    StorageError::base::<redb::Error>(base.group)(redb::Error::Corrupted(error.to_string()))
+    StorageError::malformed(&base.path, error.to_string())
 }
 
 fn malformed(layers: &Layers, error: &RowError) -> StorageError {
     match &layers.base {
         Some(base) => corrupt(base, error),
-        None => StorageError::base::<redb::Error>(Default::default())(redb::Error::Corrupted(error.to_string())),
+        None => StorageError::malformed(Path::new(crate::directory::LOG), error.to_string()),
     }
 }

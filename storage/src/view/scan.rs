@@ -70,7 +70,7 @@ impl<'a> Stream<'a> {
     fn base(base: &'a BaseView, range: &ScanRange<'_>, hidden: Vec<Arc<Vec<Dropped>>>) -> Result<Self, StorageError> {
         let (lower, upper) = base::bounds(range.relation, range.lo, range.hi);
         let bounds = (Bound::Included(&*lower), upper.as_ref().map(|upper| &**upper));
-        let rows = base.versions.range::<&[u8]>(bounds).map_err(StorageError::base(base.group))?;
+        let rows = base.versions.range::<&[u8]>(bounds).map_err(StorageError::base(&base.path))?;
         let mut stream = Self { head: None, base: Some((base, rows)), hidden };
         stream.step(range)?;
         stream.skip_hidden(range)?;
@@ -91,7 +91,7 @@ impl<'a> Stream<'a> {
         let next = match (&mut self.base, &self.head) {
             (Some((base, rows)), _) => {
                 let next = if range.reverse { rows.next_back() } else { rows.next() };
-                next.transpose().map_err(StorageError::base(base.group))?.map(|(key, content)| Version::Base { key, content })
+                next.transpose().map_err(StorageError::base(&base.path))?.map(|(key, content)| Version::Base { key, content })
             }
             (None, Some(Version::Memory(held))) => {
                 let next = if range.reverse { held.prev() } else { held.next() };

@@ -7,10 +7,13 @@ mod model;
 use std::path::Path;
 use std::sync::Arc;
 
+use common::error::SqlError;
+use common::ids::GroupId;
+use common::sqlstate::SqlState;
 use model::{GROUPS, Model, Step, apply, step};
 use proptest::prelude::*;
 use storage::disk::{FaultDisk, FaultPoint};
-use storage::{Engine, EngineOptions};
+use storage::{Engine, EngineOptions, StorageError};
 
 fn options(dir: &Path) -> EngineOptions {
     // Blocks of columns are as small as can be, and some must go.
@@ -66,7 +69,7 @@ fn run_to_failure(steps: &[Step], fault: Option<FaultPoint>, disk: &FaultDisk) -
             continue;
         }
         let frame = model.take(step);
-        let durable = matches!(step, Step::Checkpoint) || frame.as_ref().is_some_and(|(_, durable)| *durable);
+        let durable = matches!(step, Step::Checkpoint | Step::Compact) || frame.as_ref().is_some_and(|(_, durable)| *durable);
         possible.push(model.clone());
         if apply(&engine, &model, step, frame).is_err() {
             return Crash { dir, possible };
@@ -117,6 +120,40 @@ fn crash(steps: &[Step], fault: FaultPoint, lose: u64) -> Result<bool, TestCaseE
     Ok(failed)
 }
 
+/// Runs a history in which one operation fails for lack of space. A step that fails with 53100 works the second time, without a restart.
+fn hiccup(steps: &[Step], at: u64) -> Result<(), TestCaseError> {
+    let (dir, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    disk.fail_once_at(at);
+    let open = || Engine::open(EngineOptions { disk: Arc::new(disk.clone()), ..options(dir.path()) });
+    let mut engine = open().or_else(|_| open()).unwrap();
+    let mut model = Model::default();
+    // Readers of earlier states, which must not keep a base from being written again.
+    let mut views = Vec::new();
+    for (number, step) in steps.iter().enumerate() {
+        let (frame, before) = (model.take(step), disk.operations());
+        if matches!(step, Step::Reopen) {
+            drop((engine, std::mem::take(&mut views)));
+            engine = open().or_else(|_| open()).unwrap();
+        } else if let Err(error) = apply(&engine, &model, step, frame.clone()) {
+            if matches!(engine.append(&[]), Err(StorageError::Poisoned { .. })) {
+                // A failed sync of the log needs a restart, which is the other tests' subject.
+                return Ok(());
+            }
+            prop_assert_eq!(error.sqlstate(), SqlState::DISK_FULL, "step {} {:?}: {}", number, step, error);
+            apply(&engine, &model, step, frame).map_err(|error| TestCaseError::fail(format!("step {number} {step:?}: {error}")))?;
+        }
+        if at.is_multiple_of(6) {
+            views.push(engine.view(GroupId(0)));
+        }
+        if (before..disk.operations()).contains(&at) || number + 1 == steps.len() {
+            model.check(&engine).map_err(|what| TestCaseError::fail(format!("after step {number} {step:?}: {what}")))?;
+        }
+    }
+    drop((engine, views));
+    prop_assert!(storage::check(dir.path()).unwrap().is_empty());
+    model.check(&Engine::open(options(dir.path())).unwrap()).map_err(TestCaseError::fail)
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 60, max_shrink_iters: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
@@ -131,9 +168,14 @@ proptest! {
     }
 
     #[test]
+    fn a_passing_lack_of_space_needs_no_restart(steps in proptest::collection::vec(step(), 20..40), at in 0u64..250) {
+        hiccup(&steps, at)?;
+    }
+
+    #[test]
     fn crashes_lose_nothing_acknowledged(
         steps in proptest::collection::vec(step(), 8..60),
-        after in 0u64..400,
+        after in 0u64..600,
         torn_permille in 0u32..1000,
         lose in any::<u64>(),
     ) {
@@ -157,7 +199,7 @@ fn every_operation_may_be_the_last() {
             Step::Metadata { group: 1 },
             Step::Oldest { back: 2 },
             Step::DropRange { group: 0, relation: 0, lo: 4, hi: Some(6) },
-            Step::Checkpoint,
+            if round == 0 { Step::Compact } else { Step::Checkpoint },
             Step::Decide { slot: 1, commit: round % 2 == 1 },
             Step::Reopen,
         ]);

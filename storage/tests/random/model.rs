@@ -69,6 +69,7 @@ pub(crate) enum Step {
     DropRange { group: u32, relation: usize, lo: usize, hi: Option<usize> },
     Oldest { back: u64 },
     Checkpoint,
+    Compact,
     Reopen,
 }
 
@@ -90,6 +91,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(group, relation, lo, hi)| Step::DropRange { group, relation, lo, hi }),
         2 => (0u64..6).prop_map(|back| Step::Oldest { back }),
         4 => Just(Step::Checkpoint),
+        1 => Just(Step::Compact),
         2 => Just(Step::Reopen),
     ]
 }
@@ -196,7 +198,7 @@ impl Model {
                 self.oldest = self.oldest.max(self.clock.saturating_sub(*back));
                 None
             }
-            Step::Checkpoint | Step::Reopen => None,
+            Step::Checkpoint | Step::Compact | Step::Reopen => None,
         }
     }
 
@@ -410,6 +412,7 @@ pub(crate) fn apply(engine: &Engine, model: &Model, step: &Step, frame: Option<(
     match (step, frame) {
         (Step::Oldest { .. }, _) => engine.set_oldest_snapshot(Timestamp(model.oldest)),
         (Step::Checkpoint, _) => engine.checkpoint()?,
+        (Step::Compact, _) => engine.compact()?,
         (_, Some((frame, true))) => drop(engine.append(&[frame])?),
         (_, Some((frame, false))) => drop(engine.append_buffered(&[frame])?),
         (_, None) => {}

@@ -1,0 +1,67 @@
+//! Writing neighbouring versions together, which fills the base's pages.
+
+use std::ops::Bound;
+
+use redb::{CursorError, Table};
+
+use crate::version::{Content, VersionKey};
+
+/// Bytes of new versions that are written together, about.
+pub(crate) const RUN_BYTES: usize = 1 << 20;
+/// Fewer new versions than this are written one by one.
+const RUN_MIN: usize = 4;
+
+/// New versions between two stored ones, in order: keys and contents, one behind the other, with their ends.
+#[derive(Default)]
+pub(crate) struct Run {
+    bytes: Vec<u8>,
+    ends: Vec<(usize, usize)>,
+}
+
+impl Run {
+    /// Adds a version after the others.
+    pub(crate) fn push(&mut self, place: &[u8], content: Content<'_>) {
+        self.bytes.extend_from_slice(place);
+        let middle = self.bytes.len();
+        content.encode(&mut self.bytes);
+        self.ends.push((middle, self.bytes.len()));
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Writes them, and begins again.
+    pub(crate) fn write(&mut self, versions: &mut Table<'_, VersionKey, &'static [u8]>) -> Result<(), redb::Error> {
+        let begins = std::iter::once(0).chain(self.ends.iter().map(|(_, end)| *end));
+        let pairs: Vec<(&[u8], &[u8])> =
+            begins.zip(&self.ends).map(|(begin, &(middle, end))| (&self.bytes[begin..middle], &self.bytes[middle..end])).collect();
+        let mut rest = pairs.as_slice();
+        while let Some((&(place, content), behind)) = rest.split_first() {
+            if rest.len() < RUN_MIN {
+                versions.insert(place, content)?;
+                rest = behind;
+                continue;
+            }
+            let mut cursor = versions.lower_bound_mut(Bound::Included(place))?;
+            let mut written = 0;
+            for (place, content) in rest {
+                match cursor.insert_before(place, content) {
+                    Ok(()) => written += 1,
+                    Err(CursorError::UnorderedKey) => break,
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            cursor.close()?;
+            rest = &rest[written..];
+            // A stored version stands here after all, that of the same place or one that the next go behind.
+            if let Some((&(place, content), behind)) = rest.split_first() {
+                versions.insert(place, content)?;
+                rest = behind;
+            }
+        }
+        self.bytes.clear();
+        self.ends.clear();
+        Ok(())
+    }
+}

@@ -1,0 +1,136 @@
+//! Verifying a data directory without changing it.
+//!
+//! Every page that a base uses and every frame of the log is read. Free pages, the zeros after the log's end and `RESERVE` are not looked at: nothing
+//! ever reads them. A torn tail after the synced end of the log is what a crash leaves, and no problem.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use common::ids::{GroupId, LogPosition};
+
+use crate::base::BaseFiles;
+use crate::checkpoint::CheckpointState;
+use crate::directory::{self, Format, Identity};
+use crate::disk::{Disk, ReadOnlyDisk};
+use crate::error::StorageError;
+use crate::log::LogFiles;
+use crate::record::Record;
+use crate::recovery::check_not_ahead;
+use crate::witness::{Mark, Witness};
+
+/// Verifies the directory of a worker that was stopped or killed, in any format that this version opens. Returns what is wrong with it: the first problem
+/// of each file, and of the log as a whole.
+///
+/// # Errors
+///
+/// If the directory cannot be listed, or is in use.
+pub fn check(dir: &Path) -> Result<Vec<StorageError>, StorageError> {
+    let disk: Arc<dyn Disk> = Arc::new(ReadOnlyDisk);
+    disk.list(dir).map_err(StorageError::io("list", dir))?;
+    let _lock = directory::lock(&*disk, dir)?;
+    Ok(match Format::read(&*disk, dir) {
+        Ok(Some(format)) => inspect(&disk, dir, format).problems,
+        Ok(None) => vec![StorageError::Missing { path: dir.join(directory::FORMAT) }],
+        Err(problem) => vec![problem],
+    })
+}
+
+/// What an inspection has found.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    pub(crate) problems: Vec<StorageError>,
+    /// Meaningful if there is no problem.
+    pub(crate) log_end: LogPosition,
+}
+
+impl Findings {
+    fn note<T>(&mut self, result: Result<T, StorageError>) -> Option<T> {
+        result.map_err(|problem| self.problems.push(problem)).ok()
+    }
+}
+
+/// How far each base has applied the log; `None` for one that cannot be read.
+type Applied = BTreeMap<GroupId, Option<LogPosition>>;
+
+/// Reads everything in a directory that is locked.
+pub(crate) fn inspect(disk: &Arc<dyn Disk>, directory: &Path, format: Format) -> Findings {
+    let mut findings = Findings::default();
+    let state = findings.note(CheckpointState::load(&**disk, directory, format));
+    if state.is_none() && format == Format::First {
+        // The format itself is in doubt.
+        return findings;
+    }
+    let mut mark = None;
+    if let Format::Current(identity) = format
+        && let Some(witness) = findings.note(Witness::open(&**disk, directory, identity.id))
+    {
+        findings.note(witness.check_slots());
+        let is_of_same_age = state.as_ref().is_none_or(|state| findings.note(witness.check_against(state)).is_some());
+        mark = is_of_same_age.then(|| witness.mark());
+    }
+    let bases = BaseFiles::offline(Arc::clone(disk), directory, format.identity().map_or(0, |identity| identity.id));
+    let listed = findings.note(bases.list()).unwrap_or_default();
+    let mut applied = Applied::new();
+    for (group, sequence_min) in state.clone().unwrap_or_default().expected_bases(listed) {
+        applied.insert(group, findings.note(inspect_base(&bases, format, group, sequence_min)));
+    }
+    let position = state.map(|state| state.position);
+    let log = Log { disk, directory, identity: format.identity(), mark };
+    if let Some(end) = findings.note(log.inspect(position, &bases, &applied)) {
+        findings.log_end = end;
+        for (group, applied) in applied {
+            findings.note(check_not_ahead(&bases.path(group), applied.unwrap_or_default(), end));
+        }
+    }
+    findings
+}
+
+fn inspect_base(bases: &BaseFiles, format: Format, group: GroupId, sequence_min: u64) -> Result<LogPosition, StorageError> {
+    let is_format_1 = match format {
+        Format::First => true,
+        Format::Incomplete(_) => bases.is_format_1(group)?,
+        Format::Current(_) => false,
+    };
+    let base = bases.inspect(group, (!is_format_1).then_some(sequence_min))?;
+    base.check_headers()?;
+    Ok(base.state()?.applied)
+}
+
+/// The log that is inspected.
+struct Log<'a> {
+    disk: &'a Arc<dyn Disk>,
+    directory: &'a Path,
+    identity: Option<Identity>,
+    mark: Option<Mark>,
+}
+
+impl Log<'_> {
+    /// Reads all frames, and returns their end. Rows before the checkpoint's position must be in the bases: in format 1, nothing else shows that a base is
+    /// missing or outdated.
+    fn inspect(&self, checkpoint: Option<LogPosition>, bases: &BaseFiles, applied: &Applied) -> Result<LogPosition, StorageError> {
+        let (directory, seal) = (self.directory.join(directory::LOG), self.identity.map(Identity::seal).unwrap_or_default());
+        let files = LogFiles::open(Arc::clone(self.disk), &directory, seal, self.mark)?;
+        let checkpoint = checkpoint.unwrap_or(files.start());
+        let synced_end = [checkpoint.0, seal.from.0, self.mark.map_or(0, |mark| mark.synced_end)].into_iter().max().unwrap_or(0);
+        if synced_end == 0 && files.is_empty() {
+            // The first opening was interrupted.
+            return Ok(LogPosition(0));
+        }
+        let tail = files.replay(files.start().min(checkpoint), synced_end, &mut |end, frame| {
+            for (group, record) in frame.iter().filter(|_| end <= checkpoint && self.identity.is_none()) {
+                let path = || bases.path(*group).to_path_buf();
+                match (record, applied.get(group)) {
+                    (Record::Prepare { .. } | Record::Decide { .. } | Record::Undo { .. }, _) => {}
+                    (_, None) => return Err(StorageError::Missing { path: path() }),
+                    (_, Some(Some(applied))) if *applied < end => {
+                        return Err(StorageError::outdated(&path(), "it lacks rows of the last checkpoint"));
+                    }
+                    (_, Some(_)) => {}
+                }
+            }
+            Ok(())
+        })?;
+        Ok(tail.end)
+    }
+}

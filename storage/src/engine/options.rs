@@ -1,0 +1,75 @@
+//! How to open an engine, and how much memory it may use.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::background::MEMTABLES_HELD;
+use crate::disk::{Disk, RealDisk};
+use crate::key_filter::KeyFilter;
+
+/// The part of a memory budget at which memtables are flushed; they take [`MEMTABLES_HELD`] times that at most.
+const MEMTABLE_PART: usize = 9;
+/// The part of a memory budget that is for columns.
+const COLUMN_PART: usize = 5;
+
+/// How to open an engine.
+#[derive(Clone, Debug)]
+pub struct EngineOptions {
+    /// The data directory; made if it is not there.
+    pub dir: PathBuf,
+    /// How many groups there are.
+    pub groups: u32,
+    /// The size of a log segment.
+    pub segment_bytes: u64,
+    /// All memtables together may be this large before a checkpoint begins.
+    pub memtable_bytes_max: usize,
+    /// The page cache of each group's base file.
+    pub base_cache_bytes: usize,
+    /// All columns that scans leave in memory.
+    pub column_cache_bytes: usize,
+    /// Rows that scans make columns of at a time.
+    pub column_block_rows: usize,
+    /// Where the files are.
+    pub disk: Arc<dyn Disk>,
+}
+
+impl EngineOptions {
+    /// The defaults: 8 groups, segments of 64 MiB, memtables of 96 MiB, page caches of 96 MiB, columns of 192 MiB.
+    pub fn new(dir: impl Into<PathBuf>) -> Self {
+        Self {
+            dir: dir.into(),
+            groups: 8,
+            segment_bytes: 64 << 20,
+            memtable_bytes_max: 96 << 20,
+            base_cache_bytes: 96 << 20,
+            column_cache_bytes: 192 << 20,
+            column_block_rows: 8_192,
+            disk: Arc::new(RealDisk),
+        }
+    }
+
+    /// Lowers the sizes of memtables and caches so that [`Self::memory_bytes_max`] is `bytes` at most; none is raised. Set `groups` first.
+    #[must_use]
+    pub fn within(mut self, bytes: usize) -> Self {
+        self.memtable_bytes_max = self.memtable_bytes_max.min(bytes / MEMTABLE_PART);
+        self.column_cache_bytes = self.column_cache_bytes.min(bytes / COLUMN_PART);
+        let for_pages = bytes.saturating_sub(self.memtable_memory() + self.column_cache_bytes);
+        self.base_cache_bytes = self.base_cache_bytes.min(for_pages / self.page_caches());
+        self
+    }
+
+    /// What memtables (frozen ones too), page caches and columns take when all are full. One append may exceed it by its own size.
+    pub fn memory_bytes_max(&self) -> usize {
+        self.memtable_memory() + self.column_cache_bytes + self.page_caches() * self.base_cache_bytes
+    }
+
+    /// Rows, and the key filters of each group's active and frozen memtable.
+    fn memtable_memory(&self) -> usize {
+        MEMTABLES_HELD * self.memtable_bytes_max + 2 * self.groups as usize * KeyFilter::bytes(self.memtable_bytes_max)
+    }
+
+    /// One for each base, and one for a base that is being rewritten.
+    fn page_caches(&self) -> usize {
+        self.groups as usize + 1
+    }
+}

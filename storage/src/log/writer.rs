@@ -1,0 +1,266 @@
+//! The writing end of the log.
+//!
+//! The last segment is extended with zeros before frames are written into it. So a sync has no new length to make durable, and a full disk is noticed before
+//! any frame of an append is in the file. Some zeros are always left over, for the frames that end transactions and drop tables.
+//!
+//! An append that fails leaves no frame: what it may have written is overwritten with zeros. If that fails too, or a sync does, the error is
+//! [`StorageError::InDoubt`] and the writer is poisoned, since the operating system may have lost any unsynced byte.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use common::ids::LogPosition;
+
+use super::{LogFiles, NEW_SEGMENT, Segment, Tail, segment_name};
+use crate::codec;
+use crate::directory;
+use crate::error::StorageError;
+use crate::record::Frame;
+use crate::space::{Demand, Space};
+
+/// A segment file grows by its own size at a time, within these bounds. The least is also what rows leave over.
+const GROWTH_MIN: u64 = 256 << 10;
+const GROWTH_MAX: u64 = 4 << 20;
+/// It grows ahead by no more than this part of the free space.
+const AVAILABLE_PART: u64 = 16;
+/// A larger buffer is not kept for the next append.
+const BUFFER_BYTES_MAX: usize = 4 << 20;
+/// An append finds no more than this unsynced: what a provisional write may lose.
+const MAX_UNSYNCED: u64 = 64 << 20;
+/// The frames of one append together; with [`MAX_UNSYNCED`] it keeps the header's 32-bit distance exact.
+const APPEND_BYTES_MAX: usize = 2 * codec::MAX_BODY;
+
+/// The writing end.
+#[derive(Debug)]
+pub(crate) struct LogWriter {
+    files: Arc<LogFiles>,
+    space: Arc<Space>,
+    segment_bytes: u64,
+    segment: Arc<Segment>,
+    /// The next segment, if it has its name but the name is not durable yet. No frame is written until it is.
+    next: Option<Arc<Segment>>,
+    /// Up to this position the last segment's file exists.
+    allocated: u64,
+    end: u64,
+    buffer: Vec<u8>,
+    poisoned: Option<String>,
+}
+
+/// A sync of the last segment that is on its way. Earlier segments are durable.
+#[derive(Debug)]
+pub(crate) struct Sync {
+    segment: Option<Arc<Segment>>,
+    /// The first position of the last segment.
+    pub(crate) last_segment: u64,
+    pub(crate) end: u64,
+}
+
+impl Sync {
+    /// Whether there is anything to sync.
+    pub(crate) fn is_needed(&self) -> bool {
+        self.segment.is_some()
+    }
+
+    /// Waits for the disk.
+    pub(crate) fn run(&self) -> Result<(), StorageError> {
+        self.segment.as_ref().map_or(Ok(()), |segment| segment.sync())
+    }
+}
+
+impl LogWriter {
+    /// A writer that can be used after [`Self::resume`].
+    pub(crate) fn new(files: Arc<LogFiles>, space: Arc<Space>, segment_bytes: u64) -> Self {
+        let (segment, _) = files.segment(u64::MAX).expect("the witness names a segment");
+        Self { files, space, segment_bytes, segment, next: None, allocated: 0, end: 0, buffer: Vec::new(), poisoned: None }
+    }
+
+    /// Goes on where replay has ended, and cuts a torn tail.
+    pub(crate) fn resume(&mut self, tail: Tail) -> Result<(), StorageError> {
+        let (segment, end) = (&self.segment, tail.end.0);
+        if tail.is_torn {
+            // Later frames must not meet the rest of older ones.
+            segment.file.set_len(end - segment.first).map_err(StorageError::io("truncate", &segment.path))?;
+            segment.sync()?;
+            tracing::warn!(path = %segment.path.display(), offset = end - segment.first, "cut a torn tail of the log");
+        }
+        self.allocated = segment.file_end()?;
+        self.end = end;
+        self.files.durable.store(end, Ordering::Release);
+        Ok(())
+    }
+
+    /// The end, durable or not.
+    pub(crate) fn end(&self) -> LogPosition {
+        LogPosition(self.end)
+    }
+
+    /// Why nothing can be written any more, if so.
+    fn check(&self) -> Result<(), StorageError> {
+        match &self.poisoned {
+            Some(cause) => Err(StorageError::Poisoned { cause: cause.clone() }),
+            None => Ok(()),
+        }
+    }
+
+    /// Writes frames, all or none. Returns the position after each. Not durable before a sync.
+    pub(crate) fn write(&mut self, frames: &[Frame], demand: Demand) -> Result<Vec<LogPosition>, StorageError> {
+        self.check()?;
+        if frames.is_empty() {
+            return Ok(Vec::new());
+        }
+        let bound = size_bound(frames)?;
+        if self.end - self.files.end().0 > MAX_UNSYNCED {
+            self.sync()?;
+        }
+        if self.end - self.segment.first + bound > self.segment_bytes {
+            self.roll()?;
+        }
+        self.enter_next()?;
+        let mut buffer = std::mem::take(&mut self.buffer);
+        buffer.clear();
+        let mut ends = Vec::with_capacity(frames.len());
+        for frame in frames {
+            codec::encode_frame(frame, LogPosition(self.end + buffer.len() as u64), self.files.end(), self.files.seal, &mut buffer);
+            ends.push(LogPosition(self.end + buffer.len() as u64));
+        }
+        let written = self.make_room(buffer.len() as u64, demand).and_then(|()| self.put(&buffer));
+        if buffer.capacity() <= BUFFER_BYTES_MAX {
+            self.buffer = buffer;
+        }
+        written.map(|()| ends)
+    }
+
+    /// Makes everything written durable.
+    pub(crate) fn sync(&mut self) -> Result<(), StorageError> {
+        self.check()?;
+        let sync = self.begin_sync();
+        sync.run().inspect_err(|error| self.poisoned = Some(error.to_string()))?;
+        self.files.durable.fetch_max(sync.end, Ordering::AcqRel);
+        Ok(())
+    }
+
+    /// Begins to make everything written durable; [`Self::end_sync`] gets the result. Writing goes on meanwhile.
+    pub(crate) fn begin_sync(&self) -> Sync {
+        let is_needed = self.files.end().0 < self.end;
+        Sync { segment: is_needed.then(|| Arc::clone(&self.segment)), last_segment: self.segment.first, end: self.end }
+    }
+
+    /// Ends what [`Self::begin_sync`] has begun. A sync that another thread saw fail meanwhile may have taken this one's error.
+    pub(crate) fn end_sync(&mut self, sync: &Sync, synced: Result<(), StorageError>) -> Result<(), StorageError> {
+        synced.and_then(|()| self.check()).map_err(|error| self.in_doubt(error))?;
+        self.files.durable.fetch_max(sync.end, Ordering::AcqRel);
+        Ok(())
+    }
+
+    /// Begins a new segment for a checkpoint, so that the present one can be removed after it; unless little is gained and more will be written.
+    pub(crate) fn roll_for_checkpoint(&mut self, is_last: bool) -> Result<(), StorageError> {
+        if is_last || self.end - self.segment.first >= self.growth_min() { self.roll() } else { Ok(()) }
+    }
+
+    fn in_doubt(&mut self, cause: StorageError) -> StorageError {
+        self.poisoned.get_or_insert_with(|| cause.to_string());
+        StorageError::InDoubt { cause: Box::new(cause) }
+    }
+
+    fn growth_min(&self) -> u64 {
+        GROWTH_MIN.min(self.segment_bytes / 4)
+    }
+
+    /// Sees to it that the file has zeros for `len` more bytes.
+    fn make_room(&mut self, len: u64, demand: Demand) -> Result<(), StorageError> {
+        let needed = self.end + len + if demand == Demand::Control { 0 } else { self.growth_min() };
+        if needed <= self.allocated {
+            return Ok(());
+        }
+        let mut extended = self.extend(needed, demand);
+        if extended.as_ref().is_err_and(StorageError::is_disk_full) {
+            self.space.release();
+            if demand < Demand::Rows {
+                extended = self.extend(needed, demand);
+            }
+        }
+        extended
+    }
+
+    fn extend(&mut self, needed: u64, demand: Demand) -> Result<(), StorageError> {
+        let segment = &self.segment;
+        let usable = self.space.measure().saturating_sub(self.space.margin(demand));
+        let spare = usable.checked_sub(needed - self.allocated).ok_or_else(|| StorageError::NoRoom { path: segment.path.clone() })?;
+        let ahead = (self.end - segment.first).clamp(GROWTH_MIN, GROWTH_MAX).min(self.segment_bytes).min(spare / AVAILABLE_PART);
+        let offset = self.allocated - segment.first;
+        if let Err(error) = segment.file.write_zeros(offset, needed + ahead - self.allocated) {
+            if let Err(error) = segment.file.set_len(offset) {
+                tracing::debug!(%error, "a segment keeps zeros that it does not need");
+            }
+            return Err(StorageError::io("extend", &segment.path)(error));
+        }
+        self.allocated = needed + ahead;
+        Ok(())
+    }
+
+    /// Writes encoded frames at the end.
+    fn put(&mut self, bytes: &[u8]) -> Result<(), StorageError> {
+        let (segment, len) = (&self.segment, bytes.len() as u64);
+        let offset = self.end - segment.first;
+        if let Err(error) = segment.file.write_at(bytes, offset) {
+            let error = StorageError::io("write", &segment.path)(error);
+            let is_void = segment.file.write_zeros(offset, len).and_then(|()| segment.file.sync_data()).is_ok();
+            return Err(if is_void { error } else { self.in_doubt(error) });
+        }
+        self.end += len;
+        Ok(())
+    }
+
+    /// Closes the last segment and begins the next. If no file can be created, the last one goes on growing.
+    fn roll(&mut self) -> Result<(), StorageError> {
+        if self.end == self.segment.first {
+            return Ok(());
+        }
+        self.sync()?;
+        if self.next.is_none() {
+            self.next = self.create_next().inspect_err(|error| tracing::debug!(%error, "no new segment was created")).ok();
+        }
+        if let Err(error) = self.enter_next() {
+            tracing::debug!(%error, "the name of a new segment is not durable yet");
+        }
+        Ok(())
+    }
+
+    fn create_next(&self) -> Result<Arc<Segment>, StorageError> {
+        let LogFiles { disk, directory, seal, .. } = &*self.files;
+        let (new, path) = (directory.join(NEW_SEGMENT), directory.join(segment_name(self.end)));
+        let file = disk.create(&new).map_err(StorageError::io("create", &new))?;
+        if let Err(error) = file.write_zeros(0, self.growth_min()).and_then(|()| disk.rename(&new, &path)) {
+            directory::discard(&**disk, &new);
+            return Err(StorageError::io("create", &path)(error));
+        }
+        Ok(Arc::new(Segment { path, first: self.end, file, seal: *seal }))
+    }
+
+    /// Moves on to the next segment, if there is one.
+    fn enter_next(&mut self) -> Result<(), StorageError> {
+        let Some(next) = self.next.clone() else { return Ok(()) };
+        directory::sync(&*self.files.disk, &self.files.directory)?;
+        if let Err(error) = self.segment.file.set_len(self.end - self.segment.first) {
+            tracing::debug!(%error, "a segment keeps zeros that it does not need");
+        }
+        self.files.segments.write().insert(next.first, Arc::clone(&next));
+        (self.segment, self.next, self.allocated) = (next, None, self.end + self.growth_min());
+        Ok(())
+    }
+}
+
+/// A bound of the encoded size of frames, or why they are too large.
+fn size_bound(frames: &[Frame]) -> Result<u64, StorageError> {
+    let mut total = 0;
+    for bytes in frames.iter().map(codec::body_bound) {
+        total += codec::HEADER + bytes;
+        if bytes > codec::MAX_BODY {
+            return Err(StorageError::FrameTooLarge { bytes, limit: codec::MAX_BODY });
+        }
+        if total > APPEND_BYTES_MAX {
+            return Err(StorageError::FrameTooLarge { bytes: total, limit: APPEND_BYTES_MAX });
+        }
+    }
+    Ok(total as u64)
+}

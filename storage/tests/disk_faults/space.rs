@@ -1,0 +1,154 @@
+//! A full disk, exhausted descriptors, and giving space back.
+
+use common::error::SqlError;
+use common::sqlstate::SqlState;
+
+use super::*;
+
+const CAPACITY: u64 = 16 << 20;
+const BATCH: u32 = 100;
+
+fn small_disk() -> (tempfile::TempDir, FaultDisk, Arc<Engine>) {
+    let (dir, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    disk.set_capacity(dir.path(), CAPACITY);
+    let engine = open_on(&disk, options(dir.path())).unwrap();
+    (dir, disk, engine)
+}
+
+/// Takes all the space that is free.
+fn fill_up(disk: &FaultDisk, dir: &Path) {
+    disk.set_capacity(dir, FaultDisk::used(dir));
+}
+
+/// Inserts from a row on until that is refused with `expected`. Returns the end of what was inserted.
+fn insert_until_refused(engine: &Engine, relation: RelationId, from: u32, expected: SqlState) -> u32 {
+    let refusal = |row: u32| insert(engine, relation, row..row + BATCH).err().map(|error| (row, error));
+    let (end, error) = (from..100_000).step_by(BATCH as usize).find_map(refusal).unwrap();
+    assert_eq!(error.sqlstate(), expected, "{error}");
+    end
+}
+
+fn used_without_reserve(dir: &Path) -> u64 {
+    FaultDisk::used(&dir.join("base")) + FaultDisk::used(&dir.join("log"))
+}
+
+#[test]
+fn reads_go_on_on_a_full_disk_also_after_a_restart_and_writes_resume() {
+    let (dir, disk, engine) = small_disk();
+    insert(&engine, TABLE, 0..1_000).unwrap();
+    engine.checkpoint().unwrap();
+    insert(&engine, TABLE, 1_000..3_000).unwrap();
+    fill_up(&disk, dir.path());
+    let end = insert_until_refused(&engine, TABLE, 3_000, SqlState::DISK_FULL);
+    assert!(has(&engine, TABLE, 0..end));
+    drop(engine);
+
+    // Someone else has taken the reserve too, and recovery finds more than its memtables should hold.
+    fill_up(&disk, dir.path());
+    let engine = open_on(&disk, EngineOptions { memtable_bytes_max: 100 << 10, ..options(dir.path()) }).unwrap();
+    assert!(has(&engine, TABLE, 0..end));
+    assert_eq!(insert(&engine, TABLE, end..end + 1).unwrap_err().sqlstate(), SqlState::DISK_FULL);
+    disk.set_capacity(dir.path(), 4 * CAPACITY);
+    wait_until("rows are accepted", || insert(&engine, TABLE, end..end + BATCH).is_ok());
+    engine.shut_down().unwrap();
+    drop(engine);
+    assert_intact(dir.path());
+    assert!(has(&open(dir.path()).unwrap(), TABLE, 0..end + BATCH));
+}
+
+#[test]
+fn a_drop_makes_room_on_a_disk_that_the_engine_has_filled() {
+    let (dir, _disk, engine) = small_disk();
+    // Too much for a copy of a base to fit into the reserve.
+    (0..40).for_each(|batch| _ = insert(&engine, TABLE, batch * BATCH..(batch + 1) * BATCH).unwrap());
+    let end = insert_until_refused(&engine, OTHER, 0, SqlState::DISK_FULL);
+    assert!(end > 6_000, "the log has taken the room of the bases: {end} rows");
+    assert!(has(&engine, OTHER, 0..end));
+    drop_table(&engine, OTHER);
+    wait_until("the space is back", || used_without_reserve(dir.path()) < CAPACITY / 3);
+    wait_until("rows are accepted", || insert(&engine, TABLE, 4_000..6_000).is_ok());
+    assert!(has(&engine, TABLE, 0..6_000) && has(&engine, OTHER, 0..0));
+    drop(engine);
+    assert_intact(dir.path());
+}
+
+#[test]
+fn a_drop_makes_room_when_its_rows_are_only_in_the_log() {
+    let (dir, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    disk.set_capacity(dir.path(), 8 * CAPACITY);
+    let engine = open_on(&disk, options(dir.path())).unwrap();
+    insert(&engine, TABLE, 0..BATCH).unwrap();
+    insert(&engine, OTHER, 0..10_000).unwrap();
+    fill_up(&disk, dir.path());
+    insert_until_refused(&engine, OTHER, 10_000, SqlState::DISK_FULL);
+    assert_eq!(engine.checkpoint().unwrap_err().sqlstate(), SqlState::DISK_FULL);
+    drop_table(&engine, OTHER);
+    wait_until("rows are accepted", || insert(&engine, TABLE, BATCH..2 * BATCH).is_ok());
+    assert!(has(&engine, TABLE, 0..2 * BATCH) && has(&engine, OTHER, 0..0));
+}
+
+#[test]
+fn deletions_make_room() {
+    let (dir, disk, engine) = small_disk();
+    insert(&engine, TABLE, 0..5_000).unwrap();
+    engine.checkpoint().unwrap();
+    fill_up(&disk, dir.path());
+    let end = insert_until_refused(&engine, TABLE, 5_000, SqlState::DISK_FULL);
+    delete(&engine, TABLE, 500..end);
+    engine.set_oldest_snapshot(Timestamp(20));
+    wait_until("rows are accepted", || insert(&engine, OTHER, 0..2_000).is_ok());
+    assert!(has(&engine, TABLE, 0..500));
+}
+
+#[test]
+fn without_descriptors_writes_go_on_until_memory_is_full_and_then_resume() {
+    let (dir, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let engine = open_on(&disk, EngineOptions { memtable_bytes_max: 200 << 10, segment_bytes: 100 << 10, ..options(dir.path()) }).unwrap();
+    disk.set_out_of_descriptors(true);
+    let end = insert_until_refused(&engine, TABLE, 0, SqlState::INSUFFICIENT_RESOURCES);
+    assert!(end > 2 * BATCH && has(&engine, TABLE, 0..end));
+    disk.set_out_of_descriptors(false);
+    wait_until("rows are accepted", || insert(&engine, TABLE, end..end + BATCH).is_ok());
+    drop(engine);
+    assert!(has(&open(dir.path()).unwrap(), TABLE, 0..end + BATCH));
+}
+
+#[test]
+fn a_drop_gives_space_back_by_itself_while_an_earlier_view_is_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path()).unwrap();
+    insert(&engine, TABLE, 0..BATCH).unwrap();
+    insert(&engine, OTHER, 0..3_000).unwrap();
+    engine.checkpoint().unwrap();
+    insert(&engine, OTHER, 3_000..6_000).unwrap();
+    let (full, view) = (used_without_reserve(dir.path()), engine.view(GROUPS[0]));
+    drop_table(&engine, OTHER);
+    wait_until("the space is back", || used_without_reserve(dir.path()) < full / 8);
+    assert!(view.may_have_versions(TABLE) && !engine.view(GROUPS[0]).may_have_versions(OTHER));
+    assert!(matches!(view.get(TABLE, &2u32.to_be_bytes(), Timestamp::MAX, None), Ok(storage::ReadOutcome::Row { .. })));
+    assert!(has(&engine, TABLE, 0..BATCH));
+}
+
+#[test]
+fn compaction_shrinks_the_files_as_far_as_snapshots_allow_while_rows_are_written() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path()).unwrap();
+    insert(&engine, TABLE, 0..4_000).unwrap();
+    engine.checkpoint().unwrap();
+    let full = FaultDisk::used(&dir.path().join("base"));
+    delete(&engine, TABLE, BATCH..4_000);
+    engine.compact().unwrap();
+    assert!(matches!(engine.view(GROUPS[0]).get(TABLE, &500u32.to_be_bytes(), Timestamp(15), None), Ok(storage::ReadOutcome::Row { .. })));
+    engine.set_oldest_snapshot(Timestamp(20));
+    std::thread::scope(|scope| {
+        scope.spawn(|| engine.compact().unwrap());
+        for row in 0..BATCH {
+            insert(&engine, OTHER, row..row + 1).unwrap();
+            assert!(has(&engine, OTHER, 0..row + 1));
+        }
+    });
+    assert!(FaultDisk::used(&dir.path().join("base")) < full / 8);
+    drop(engine);
+    let engine = open(dir.path()).unwrap();
+    assert!(has(&engine, TABLE, 0..BATCH) && has(&engine, OTHER, 0..BATCH));
+}
