@@ -1,5 +1,5 @@
 //! What every other crate of Partita may use: names for things (ids), PostgreSQL's types and values, the row format,
-//! SQLSTATE codes and the error trait, the clock and the task spawner.
+//! SQLSTATE codes and the error trait, the clock, the task spawner and the interruption of long computations.
 //!
 //! Invariant: nothing here knows a node, a disk, a socket or a plan. Arrow is known (columns are how batches travel),
 //! DataFusion is not.
@@ -18,6 +18,7 @@ pub mod fail_point;
 pub mod floats;
 pub mod ids;
 pub mod interned;
+pub mod interrupt;
 pub mod interval;
 pub mod numeric;
 pub mod ranges;

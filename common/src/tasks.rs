@@ -1,12 +1,19 @@
 //! The one place that starts a task, so that none runs unnamed and unseen.
 
 use std::future::Future;
+use std::time::Duration;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{JoinError, JoinHandle};
 use tracing::Instrument;
 
-use crate::simulation;
+use crate::{interrupt, simulation};
+
+/// Threads that a process's runtime may have besides its workers. Each long computation and each kernel that waits for a user-defined function
+/// occupies one.
+pub const BLOCKING_THREADS_MAX: usize = 10_000;
+/// How long [`release_thread`] waits for another thread to take over.
+const RELEASE_WAIT: Duration = Duration::from_millis(2);
 
 /// Starts `future` on the current runtime under a span of that name. Dropping the handle does not stop the task.
 #[allow(clippy::disallowed_methods, reason = "this is the spawner that everybody else uses")]
@@ -41,12 +48,26 @@ pub fn may_block_here() -> bool {
     !simulation::is_active() && Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
 }
 
-/// Does work that blocks on the task's own thread, whose other tasks move to another one: for short work that is waited for.
+/// Does work that blocks on the task's own thread, whose other tasks move to another one: for short work that is waited for. The work may serve
+/// other sessions too, so the caller's statement cannot interrupt it.
 pub fn block_here<T>(work: impl FnOnce() -> T) -> T {
-    tokio::task::block_in_place(work)
+    tokio::task::block_in_place(|| interrupt::uninterrupted(work))
 }
 
 /// Does work that blocks away from the runtime's threads, and waits for it.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
     spawn_blocking(work).await
+}
+
+/// Moves the runtime's other tasks to another thread for the rest of the current poll.
+///
+/// `block_in_place` offers the worker's queue to another thread, and takes it back at its end only if none has accepted. A task at the end of that
+/// queue shows when one has. If an idle worker steals that task instead, this thread may keep the queue, but then the runtime is not starved.
+pub(crate) fn release_thread() {
+    if !may_block_here() {
+        return;
+    }
+    let (sender, receiver) = std::sync::mpsc::sync_channel::<()>(0);
+    spawn("release_thread", async move { drop(sender) });
+    let _taken_over_or_not = block_here(|| receiver.recv_timeout(RELEASE_WAIT));
 }
