@@ -260,7 +260,8 @@ impl Guard {
 
 fn config(settings: &SessionSettings) -> Arc<ConfigOptions> {
     let mut config = ConfigOptions::new();
-    config.extensions.insert(settings.clone());
+    // A guard lives in the statement cache, and must not keep an old catalog alive.
+    config.extensions.insert(SessionSettings { types: Arc::default(), ..settings.clone() });
     Arc::new(config)
 }
 

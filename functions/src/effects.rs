@@ -1,5 +1,6 @@
 //! What computing an expression or a plan may do besides giving values: fail, answer something else each time, run subqueries.
 
+use common::interrupt;
 use common::types::Scalar;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -7,6 +8,9 @@ use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, LogicalPlan, ScalarUDF, Subquery};
 
 use crate::lifted::LiftedFunction;
+
+/// What visiting a part of an expression costs, in [`interrupt::ticks`].
+const PART_TICKS: usize = 8;
 
 /// Functions that are not worth a guard: they fail by overflow or a bad pattern alone, and are in the conditions of most scans.
 const UNGUARDED: [&str; 11] =
@@ -93,7 +97,12 @@ pub fn is_volatile_plan(plan: &LogicalPlan) -> bool {
 
 /// Whether an expression is of a kind, or one within it; its subqueries are not looked into.
 pub fn has_part(expr: &Expr, mut is_it: impl FnMut(&Expr) -> bool) -> bool {
-    expr.exists(|part| Ok(is_it(part))).unwrap_or(true)
+    // Most walks over plans pass here, so this is their interruption point.
+    let test = |part: &Expr| {
+        interrupt::ticks(PART_TICKS);
+        Ok(is_it(part))
+    };
+    expr.exists(test).unwrap_or(true)
 }
 
 /// The same of all expressions of a plan and of its subqueries.

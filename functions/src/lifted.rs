@@ -13,6 +13,7 @@ use common::columns::{array_from, cell, lists_from};
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
+use common::interrupt::{self, Pace};
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use datafusion::arrow::array::{Array, new_null_array};
@@ -29,8 +30,12 @@ use crate::context::settings_of;
 use crate::definition::{Args, Body, Call, Definition, WaitFn};
 use crate::error::{internal, raise, raise_row};
 use crate::routines::Invocation;
+use crate::sizes::ResultSize;
 use types::error::ValueError;
 use types::object_names;
+
+/// What a call costs besides its rows, in [`interrupt::ticks`].
+const ROWLESS_TICKS: usize = 64;
 
 /// A definition with the SQL types of its arguments and result.
 #[derive(Debug)]
@@ -230,8 +235,10 @@ impl LiftedFunction {
             let nulls = new_null_array(&self.arrow_type(&[]), rows);
             return self.answer(nulls, constant);
         }
-        let mut results = Vec::with_capacity(rows);
+        let (mut results, mut size) = (Vec::with_capacity(rows), ResultSize::default());
+        let mut pace = Pace::default();
         for r in 0..rows {
+            pace.step();
             let mut has_null = false;
             for (i, array) in &arrays {
                 has_null |= array.is_null(r);
@@ -241,7 +248,7 @@ impl LiftedFunction {
                 results.push(Datum::Null);
                 continue;
             }
-            results.push(self.or_void(self.row(body, &values, call).map_err(raise)?));
+            results.push(self.or_void(self.row(body, &values, call).and_then(|value| size.add(value)).map_err(raise)?));
         }
         let array: Arc<dyn Array> = match self.row_of_set() {
             Some(row) => Arc::new(lists_from(row, &results).map_err(raise_row)?),
@@ -266,6 +273,8 @@ impl ScalarUDFImpl for LiftedFunction {
     }
 
     fn return_type(&self, arg_types: &[DataType]) -> DataFusionResult<DataType> {
+        // Planning asks often, also in rules that have no other interruption point.
+        interrupt::ticks(ROWLESS_TICKS);
         Ok(self.arrow_type(arg_types))
     }
 
@@ -286,6 +295,7 @@ impl ScalarUDFImpl for LiftedFunction {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
+        interrupt::ticks(ROWLESS_TICKS + args.number_rows);
         let call = self.call(&args.config_options);
         let names = || self.names_objects().then(|| crate::context::catalog_of(call.config)).flatten().map(|catalog| catalog as _);
         match self.definition.body {
@@ -322,6 +332,7 @@ impl LiftedFunction {
     async fn ask(&self, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
         let mut results = Vec::with_capacity(args.number_rows);
         for row in 0..args.number_rows {
+            interrupt::check();
             let values = self.row_values(args, row)?;
             if self.definition.strict && values.iter().any(Datum::is_null) {
                 results.push(Datum::Null);
@@ -353,8 +364,9 @@ impl LiftedFunction {
             let missing = || Report::unsupported(format!("function {}() in this place", self.definition.name));
             let catalog = crate::context::catalog_of(&args.config_options).ok_or_else(missing).map_err(raise)?;
             let answers = catalog.run_routine(self.invocation(oid), rows).map_err(raise)?;
+            let mut size = ResultSize::default();
             for (place, answer) in places.into_iter().zip(answers) {
-                results[place] = answer;
+                results[place] = size.add(answer).map_err(crate::error::raise)?;
             }
         }
         Ok(ColumnarValue::Array(match returns_set {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use common::composites::RowType;
 use common::datum::Datum;
+use common::interrupt;
 use common::interval::Interval;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
@@ -70,9 +71,11 @@ pub(crate) fn too_long<T>() -> Result<T, ValueError> {
 pub(crate) fn series(mut next: impl FnMut() -> Result<Option<Datum>, ValueError>) -> Result<Datum, ValueError> {
     let mut out = Vec::new();
     while let Some(value) = next()? {
+        interrupt::tick();
         if out.len() >= ELEMENTS_MAX {
             return too_long();
         }
+        crate::sizes::check_result(out.len() * size_of::<Datum>())?;
         out.push(value);
     }
     Ok(Datum::Array(out.into()))

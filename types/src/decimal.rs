@@ -4,6 +4,7 @@
 //! are in [`crate::decimal_functions`].
 
 use bigdecimal::BigDecimal;
+use common::interrupt;
 use common::numeric::{MAX_DISPLAY_SCALE, Numeric};
 use common::sqlstate::SqlState;
 use num_bigint::{BigInt, BigUint, Sign};
@@ -389,6 +390,7 @@ pub fn trim_scale(a: &Numeric) -> Numeric {
     let (mut unscaled, mut scale) = parts(value);
     let ten = BigInt::from(10);
     while scale > 0 && (&unscaled % &ten).is_zero() {
+        step_on(&unscaled);
         unscaled /= &ten;
         scale -= 1;
     }
@@ -400,6 +402,7 @@ pub fn gcd(a: &Numeric, b: &Numeric) -> Result<Numeric, ValueError> {
     let (Numeric::Finite(a), Numeric::Finite(b)) = (a, b) else { return Ok(Numeric::NaN) };
     let (mut a, mut b, scale) = aligned(a, b);
     while !b.is_zero() {
+        step_on(&a);
         let rest = &a % &b;
         (a, b) = (b, rest);
     }
@@ -431,7 +434,16 @@ pub fn factorial(n: i64) -> Result<Numeric, ValueError> {
     if n > LARGEST {
         return Err(overflow());
     }
-    finite((2..=n).fold(BigInt::from(1), |product, factor| product * factor), 0)
+    let times = |product: BigInt, factor: i64| {
+        step_on(&product);
+        product * factor
+    };
+    finite((2..=n).fold(BigInt::from(1), times), 0)
+}
+
+/// The interruption point of a loop whose steps take longer the longer this number is.
+pub(crate) fn step_on(number: &BigInt) {
+    interrupt::ticks(number.iter_u64_digits().len());
 }
 
 /// A double with its 15 sure digits.

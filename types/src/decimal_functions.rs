@@ -11,7 +11,7 @@ use num_traits::{One, Signed, ToPrimitive, Zero};
 
 use crate::decimal::{
     MAX_RESULT_SCALE, MIN_SIGNIFICANT_DIGITS, WHOLE_DIGITS_MAX, digit_count, divide_rounded, estimate, finite, overflow, parts,
-    power_of_ten, quotient, rescaled, signum, to_base_10000,
+    power_of_ten, quotient, rescaled, signum, step_on, to_base_10000,
 };
 use crate::error::ValueError;
 
@@ -71,6 +71,7 @@ impl Fixed {
         let mut sum = self.mantissa.clone();
         let mut k = 1_u32;
         loop {
+            step_on(&power.mantissa);
             power = power.times(&square);
             k += 2;
             let term = &power.mantissa / k;
@@ -87,6 +88,7 @@ impl Fixed {
             let mut power = (BigInt::one() << bits) / n;
             let (mut sum, mut k) = (power.clone(), 1_u32);
             while !power.is_zero() {
+                step_on(&power);
                 power /= n * n;
                 k += 2;
                 sum += &power / k;
@@ -135,6 +137,7 @@ impl Fixed {
         let mut term = BigInt::one() << bits;
         let mut sum = term.clone();
         for k in 1_u32.. {
+            step_on(&term);
             term = ((term * &rest.mantissa) >> bits) / k;
             if term.is_zero() || term == BigInt::from(-1) {
                 break;
@@ -143,6 +146,7 @@ impl Fixed {
         }
         let mut power = Self { mantissa: sum, bits };
         for _ in 0..HALVINGS {
+            step_on(&power.mantissa);
             power = power.times(&power);
         }
         let mantissa = if twos >= 0 { power.mantissa << twos.unsigned_abs() } else { power.mantissa >> twos.unsigned_abs() };
@@ -353,6 +357,7 @@ fn special_pow(a: &Numeric, b: &Numeric) -> Result<Numeric, ValueError> {
 /// The same number without zeros at the end of its digits, as long as it keeps a fraction.
 fn without_zeros(mut unscaled: BigInt, mut scale: i64) -> (BigInt, i64) {
     while scale > 0 && (&unscaled % 10_u8).is_zero() {
+        step_on(&unscaled);
         unscaled /= 10_u8;
         scale -= 1;
     }
@@ -418,6 +423,7 @@ impl Floating {
         let mut result = Self { mantissa: BigInt::one(), exponent: 0 };
         let mut square = self.cut(bits);
         while exponent > 0 {
+            step_on(&square.mantissa);
             if exponent % 2 == 1 {
                 result = result.times(&square, bits);
             }

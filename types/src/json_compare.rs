@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use common::interrupt;
 use common::numeric::Numeric;
 
 use crate::error::ValueError;
@@ -71,6 +72,7 @@ pub fn contains(a: &str, b: &str) -> Result<bool, ValueError> {
 }
 
 fn contains_deep(a: &Json, b: &Json) -> bool {
+    interrupt::tick();
     match (a, b) {
         (Json::Object(a), Json::Object(b)) => {
             b.iter().all(|(key, wanted)| a.iter().any(|(name, value)| name == key && contains_deep(value, wanted)))
@@ -82,6 +84,7 @@ fn contains_deep(a: &Json, b: &Json) -> bool {
 }
 
 fn has(value: &Json, key: &str) -> bool {
+    interrupt::tick();
     let is_key = |value: &Json| matches!(value, Json::String(text) if text == key);
     match value {
         Json::Object(members) => members.iter().any(|(name, _)| name == key),

@@ -6,6 +6,7 @@
 
 use std::cmp::Ordering;
 
+use common::interrupt;
 use common::numeric::Numeric;
 use common::sqlstate::SqlState;
 
@@ -328,6 +329,7 @@ impl<'a> Reader<'a> {
     }
 
     fn check_depth(depth: usize) -> Result<(), ValueError> {
+        interrupt::tick();
         if depth < DEPTH_MAX {
             return Ok(());
         }
@@ -503,6 +505,7 @@ pub fn write_string(text: &str, out: &mut String) {
 impl Json {
     /// Appends the canonical text.
     pub fn write(&self, out: &mut String) {
+        interrupt::tick();
         match self {
             Self::Null => out.push_str("null"),
             Self::Bool(value) => out.push_str(if *value { "true" } else { "false" }),

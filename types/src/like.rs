@@ -1,5 +1,6 @@
 //! LIKE, ILIKE, and SIMILAR TO's patterns as regular expressions.
 
+use common::interrupt;
 use common::sqlstate::SqlState;
 
 use crate::error::ValueError;
@@ -69,6 +70,7 @@ fn matches<T: Symbol>(text: &[T], pattern: &[T]) -> Result<bool, ValueError> {
         match (step, last_any) {
             (0, None) => return Ok(false),
             (0, Some((after_any, taken))) => {
+                interrupt::ticks(1 + t - taken);
                 last_any = Some((after_any, taken + 1));
                 (p, t) = (after_any, taken + 1);
             }

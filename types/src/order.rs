@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use common::collations::Collation;
 use common::datum::Datum;
+use common::interrupt;
 use common::types::{Scalar, SqlType};
 
 use crate::collation::Rules;
@@ -12,6 +13,7 @@ use crate::{json_compare, multirange, range, record_text, text_input};
 
 /// How ORDER BY sorts two values of a type; texts in them by a collation, if it is not the database's. Fails for malformed values only.
 pub fn compare(a: &Datum, b: &Datum, ty: SqlType, collation: Option<Collation>) -> Result<Ordering, ValueError> {
+    interrupt::tick();
     match (a, b) {
         (Datum::Array(a), Datum::Array(b)) => {
             let shapes = (a.len(), a.dimensions().len()).cmp(&(b.len(), b.dimensions().len())).then_with(|| a.shape().cmp(b.shape()));

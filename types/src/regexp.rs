@@ -3,13 +3,16 @@
 //! An expression is parsed ([`crate::regexp_parse`]) and searched for by the `regex` crates. These take the first match in the order of branches, and know
 //! neither lookaround nor back references. Where that could show, they only tell where a match may begin, and [`crate::regexp_groups`] does the rest.
 
+mod long_search;
+
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
+use common::interrupt;
 use common::sqlstate::SqlState;
-use regex_automata::{Input, meta};
+use regex_automata::{Anchored, Input, meta};
 
 use crate::error::ValueError;
 use crate::letters::Letters;
@@ -17,6 +20,8 @@ use crate::regexp_automaton::Budget;
 use crate::regexp_groups::Dealer;
 use crate::regexp_parse::{Options, Parsed, parse, too_complex};
 use crate::regexp_syntax::{Node, Preference};
+use crate::strings::BYTES_PER_TICK;
+use long_search::LongSearcher;
 
 /// A thread keeps so many compiled expressions.
 const CACHED_MAX: usize = 32;
@@ -24,6 +29,9 @@ const CACHED_MAX: usize = 32;
 const COMPILED_MAX: usize = 64 << 20;
 /// The search for one match visits no more states: some seconds' work.
 const STEPS_MAX: usize = 1 << 30;
+/// The length of a text times the size of the expression, both in bytes, up to which a search needs no interruption point: at worst 0.1 s.
+const SHORT_SEARCH_MAX: usize = 1 << 30;
+const WORK_PER_TICK: usize = 1 << 14;
 
 /// The letters of a function's flags argument.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -78,6 +86,10 @@ impl Flags {
 pub struct Regexp {
     parsed: Parsed,
     searcher: meta::Regex,
+    /// The searcher's size in bytes.
+    size: usize,
+    /// Made for the first search that may take long; `None` when the expression has no lazy DFA.
+    long_searcher: OnceLock<Option<LongSearcher>>,
     /// Where the searcher finds something, there is a match.
     is_exact: bool,
     /// `None` where the searcher's match is the one. Made when it is first needed.
@@ -118,7 +130,9 @@ impl Regexp {
         let is_plain = is_exact && !parsed.node.has(&is_choice);
         let config = meta::Config::new().nfa_size_limit(Some(COMPILED_MAX)).hybrid_cache_capacity(COMPILED_MAX / 8);
         let searcher = meta::Builder::new().configure(config).build_from_hir(&parsed.node.to_hir(is_plain)).map_err(|_| too_complex())?;
-        Ok(Self { searcher, is_exact, dealer: (!is_plain).then(OnceLock::new), parsed })
+        interrupt::check();
+        let (size, long_searcher) = (searcher.memory_usage(), OnceLock::new());
+        Ok(Self { searcher, size, long_searcher, is_exact, dealer: (!is_plain).then(OnceLock::new), parsed })
     }
 
     /// How many groups the expression has.
@@ -128,7 +142,9 @@ impl Regexp {
 
     /// Whether it matches anywhere.
     pub fn is_match(&self, text: &str) -> Result<bool, ValueError> {
-        Ok(self.searcher.is_match(text) && (self.is_exact || self.find_at(text, 0)?.is_some()))
+        let input = Input::new(text).earliest(true);
+        let is_found = self.long_search(&input).map_or_else(|| self.searcher.is_match(text), |found| found.is_some());
+        Ok(is_found && (self.is_exact || self.find_at(text, 0)?.is_some()))
     }
 
     /// The first match that begins at or behind a byte; 2201B when the search takes too long.
@@ -136,23 +152,40 @@ impl Regexp {
         let Some(dealer) = &self.dealer else { return Ok(self.find_plain(&Input::new(text).range(start..))) };
         let dealer = dealer.get_or_init(|| Dealer::new(&self.parsed)).as_ref().map_err(Clone::clone)?;
         let budget = Budget::new(STEPS_MAX);
-        while let Some(candidate) = self.searcher.search(&Input::new(text).range(start..)) {
+        while let Some(candidate) = self.search(&Input::new(text).range(start..)) {
             budget.spend(candidate.len())?;
-            if let Some(found) = dealer.match_at(text, candidate.start(), &budget)? {
+            if let Some(found) = dealer.match_at(text, candidate.start, &budget)? {
                 return Ok(Some(found));
             }
-            let Some(passed) = text[candidate.start()..].chars().next() else { break };
-            start = candidate.start() + passed.len_utf8();
+            let Some(passed) = text[candidate.start..].chars().next() else { break };
+            start = candidate.start + passed.len_utf8();
         }
         Ok(None)
     }
 
+    fn search(&self, input: &Input<'_>) -> Option<Range<usize>> {
+        self.long_search(input).unwrap_or_else(|| self.searcher.search(input).map(|found| found.range()))
+    }
+
+    /// The result of a search that may take long; `None` leaves the search to the searcher.
+    fn long_search(&self, input: &Input<'_>) -> Option<Option<Range<usize>>> {
+        let work = input.get_span().len().saturating_mul(self.size);
+        if work <= SHORT_SEARCH_MAX {
+            interrupt::ticks(1 + input.get_span().len() / BYTES_PER_TICK + work / WORK_PER_TICK);
+            return None;
+        }
+        self.long_searcher.get_or_init(|| LongSearcher::new(&self.parsed.node.to_hir(self.dealer.is_none()))).as_ref()?.search(input)
+    }
+
     fn find_plain(&self, input: &Input<'_>) -> Option<Match> {
         if self.groups() == 0 {
-            return Some(Match { whole: self.searcher.search(input)?.range(), groups: Vec::new() });
+            return Some(Match { whole: self.search(input)?, groups: Vec::new() });
         }
         let mut captures = self.searcher.create_captures();
-        self.searcher.search_captures(input, &mut captures);
+        match self.long_search(input) {
+            Some(whole) => self.searcher.search_captures(&input.clone().range(whole?).anchored(Anchored::Yes), &mut captures),
+            None => self.searcher.search_captures(input, &mut captures),
+        }
         let group = |number: usize| captures.get_group(number).map(|span| span.range());
         Some(Match { whole: group(0)?, groups: (1..=self.groups()).map(group).collect() })
     }

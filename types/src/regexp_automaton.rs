@@ -6,6 +6,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
+use common::interrupt;
 use regex_automata::util::look::{Look, LookMatcher};
 use regex_syntax::hir::ClassUnicode;
 
@@ -26,6 +27,7 @@ impl Budget {
 
     /// 2201B when there is not so much left.
     pub(crate) fn spend(&self, steps: usize) -> Result<(), ValueError> {
+        interrupt::ticks(steps);
         self.0.set(self.0.get().checked_sub(steps).ok_or_else(too_complex)?);
         Ok(())
     }

@@ -1,8 +1,14 @@
 //! Functions over text: positions and lengths count characters, from 1.
 
+use common::interrupt;
 use common::sqlstate::SqlState;
 
 use crate::error::ValueError;
+
+/// Bytes that are searched in the time of one [`interrupt::tick`].
+pub(crate) const BYTES_PER_TICK: usize = 16;
+/// Bytes that are copied between two interruption points.
+const PIECE_BYTES: usize = 1 << 20;
 
 /// The longest value that PostgreSQL makes, in bytes with its header.
 const BYTES_MAX: usize = 0x3fff_ffff;
@@ -137,7 +143,7 @@ fn padding(text: &str, wanted: i32, fill: &str) -> Result<(usize, String), Value
     if (keep + missing).saturating_mul(CHARACTER_BYTES_MAX) > BYTES_MAX - CHARACTER_BYTES_MAX {
         return Err(too_long());
     }
-    Ok((byte_of(text, keep), fill.chars().cycle().take(missing).collect()))
+    Ok((byte_of(text, keep), fill.chars().cycle().take(missing).inspect(|_| interrupt::tick()).collect()))
 }
 
 /// Fills on the left, or cuts on the right, to a length.
@@ -154,7 +160,10 @@ pub fn rpad(text: &str, wanted: i32, fill: &str) -> Result<String, ValueError> {
 
 /// Without any of the characters at the chosen ends.
 pub fn trim<'a>(text: &'a str, characters: &str, start: bool, end: bool) -> &'a str {
-    let listed = |c: char| characters.contains(c);
+    let listed = |c: char| {
+        interrupt::ticks(1 + characters.len() / BYTES_PER_TICK);
+        characters.contains(c)
+    };
     let text = if start { text.trim_start_matches(listed) } else { text };
     if end { text.trim_end_matches(listed) } else { text }
 }
@@ -166,6 +175,7 @@ pub fn replace(text: &str, from: &str, to: &str) -> Result<String, ValueError> {
     }
     let (mut out, mut copied) = (TextBuffer::default(), 0);
     for (at, found) in text.match_indices(from) {
+        interrupt::tick();
         out.push(&text[copied..at])?;
         out.push(to)?;
         copied = at + found.len();
@@ -181,7 +191,7 @@ pub fn translate(text: &str, from: &str, to: &str) -> String {
         Some(at) => to.get(at).copied(),
         None => Some(c),
     };
-    text.chars().filter_map(changed).collect()
+    text.chars().inspect(|_| interrupt::ticks(1 + from.len() / BYTES_PER_TICK)).filter_map(changed).collect()
 }
 
 /// The text again and again.
@@ -190,7 +200,17 @@ pub fn repeat(text: &str, count: i32) -> Result<String, ValueError> {
     if text.len().saturating_mul(count) > BYTES_MAX - CHARACTER_BYTES_MAX {
         return Err(too_long());
     }
-    Ok(text.repeat(count))
+    let length = text.len() * count;
+    if length <= PIECE_BYTES {
+        return Ok(text.repeat(count));
+    }
+    let piece = text.repeat(PIECE_BYTES.div_ceil(text.len()));
+    let mut repeated = String::with_capacity(length);
+    while repeated.len() < length {
+        interrupt::check();
+        repeated.push_str(&piece[..piece.len().min(length - repeated.len())]);
+    }
+    Ok(repeated)
 }
 
 /// The n-th field, from 1; negative ones count from the end.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use common::datum::Datum;
 use common::enums::EnumType;
+use common::interrupt;
 use common::numeric::{MAX_DISPLAY_SCALE, Numeric};
 use common::sqlstate::SqlState;
 use common::types::{SCALARS, Scalar, SqlType};
@@ -25,6 +26,7 @@ const NAME_BYTES_MAX: usize = 63;
 
 /// Reads a value of a type from its text form and fits it to the type's modifier as an assignment does.
 pub fn parse(text: &str, ty: SqlType, settings: &FormatSettings) -> Result<Datum, ValueError> {
+    interrupt::tick();
     if ty.is_array {
         return crate::array_text::parse(text, ty, settings);
     }

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::collections::{HashSet, VecDeque};
 
 use common::datum::Datum;
+use common::interrupt;
 use common::types::SqlType;
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::common::ScalarValue;
@@ -13,20 +14,8 @@ use datafusion::logical_expr::Accumulator;
 use super::udf::{Plan, packed, row_of, unpacked};
 use crate::error::raise;
 use crate::keys::write_key;
+use crate::sizes::row_bytes;
 use types::order::compare;
-
-/// What one kept value takes besides its content, about.
-const VALUE_BYTES: usize = 48;
-
-fn content_bytes(row: &[Datum]) -> usize {
-    let one = |value: &Datum| match value {
-        Datum::Text(text) => text.len(),
-        Datum::Bytea(bytes) => bytes.len(),
-        Datum::Array(elements) => elements.len() * VALUE_BYTES,
-        _ => 0,
-    };
-    row.iter().map(|value| VALUE_BYTES + one(value)).sum()
-}
 
 /// Whether a row takes part at all.
 fn counts(plan: &Plan, row: &[Datum]) -> DataFusionResult<bool> {
@@ -117,7 +106,7 @@ impl Collecting {
     }
 
     fn push(&mut self, row: Vec<Datum>) {
-        self.bytes += content_bytes(&row);
+        self.bytes += row_bytes(&row);
         self.rows.push(row);
     }
 }
@@ -134,6 +123,7 @@ impl Accumulator for Collecting {
     }
 
     fn evaluate(&mut self) -> DataFusionResult<ScalarValue> {
+        interrupt::check();
         result(&self.plan, self.rows.clone())
     }
 
@@ -181,6 +171,7 @@ impl Accumulator for Sliding {
     }
 
     fn evaluate(&mut self) -> DataFusionResult<ScalarValue> {
+        interrupt::check();
         let mut rows = Vec::with_capacity(self.rows.len());
         for row in &self.rows {
             if counts(&self.plan, row)? {
@@ -191,7 +182,7 @@ impl Accumulator for Sliding {
     }
 
     fn size(&self) -> usize {
-        size_of_val(self) + self.rows.iter().map(|row| content_bytes(row)).sum::<usize>()
+        size_of_val(self) + self.rows.iter().map(|row| row_bytes(row)).sum::<usize>()
     }
 
     fn state(&mut self) -> DataFusionResult<Vec<ScalarValue>> {

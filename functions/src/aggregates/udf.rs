@@ -6,6 +6,7 @@ use std::sync::Arc;
 use common::array::Array as CommonArray;
 use common::columns::{array_from, cell};
 use common::datum::Datum;
+use common::interrupt;
 use common::row::{decode_array, encode_array};
 use common::types::SqlType;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
@@ -23,6 +24,7 @@ use super::totals;
 use crate::definition::Definition;
 use crate::error::{internal, raise, raise_row};
 use crate::registry::{read_type, read_types, write_type, write_types};
+use crate::sizes::{check_column, check_value};
 
 /// How one sort key sorts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -120,6 +122,7 @@ impl Plan {
 
 /// A value in the Arrow form of its type.
 pub(crate) fn scalar(value: &Datum, ty: SqlType) -> DataFusionResult<ScalarValue> {
+    check_value(value).map_err(raise)?;
     ScalarValue::try_from_array(&array_from(ty, [value]).map_err(raise_row)?, 0)
 }
 
@@ -127,6 +130,7 @@ pub(crate) fn scalar(value: &Datum, ty: SqlType) -> DataFusionResult<ScalarValue
 pub(crate) fn packed(values: Vec<Datum>, ty: SqlType) -> DataFusionResult<ScalarValue> {
     let mut bytes = Vec::new();
     encode_array(ty, &values.into(), &mut bytes).map_err(raise_row)?;
+    check_column(bytes.len()).map_err(raise)?;
     Ok(ScalarValue::Binary(Some(bytes)))
 }
 
@@ -285,6 +289,7 @@ impl Accumulator for RowAccumulator {
     }
 
     fn evaluate(&mut self) -> DataFusionResult<ScalarValue> {
+        interrupt::check();
         self.plan.scalar(&self.state.evaluate().map_err(raise)?)
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bigdecimal::ToPrimitive;
 use common::columns::{array_from, cell};
+use common::interrupt::Pace;
 use common::numeric::Numeric;
 use common::types::{Scalar, SqlType};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryBuilder, Float64Array, PrimitiveArray, StringBuilder};
@@ -59,7 +60,9 @@ fn run(call: &Call<'_>, args: &ScalarFunctionArgs, explicit: bool) -> DataFusion
 
         let env = CastEnvironment { format: &call.settings.format, explicit };
         let mut values = Vec::with_capacity(array.len());
+        let mut pace = Pace::default();
         for row in 0..array.len() {
+            pace.step();
             let value = cell(array, row, from).map_err(raise_row)?;
             values.push(cast_value(&value, from, call.result, &env).map_err(raise)?);
         }

@@ -66,14 +66,19 @@ pub(crate) fn definitions() -> Vec<Definition> {
     out
 }
 
-/// DataFusion's LIKE for patterns that are known to be whole; PostgreSQL's refuses those that end in an escape character.
+/// DataFusion's LIKE cannot be interrupted, and may take the length of the pattern times that of the text.
+const NATIVE_PATTERN_BYTES_MAX: usize = 256;
+
+/// DataFusion's LIKE for short patterns that are known to be whole; PostgreSQL's refuses those that end in an escape character.
 fn like_of(mut args: Vec<TypedExpr>, negated: bool, case_insensitive: bool) -> Result<TypedExpr> {
     let (Some(pattern), Some(text)) = (args.pop(), args.pop()) else {
         return Err(FunctionError::Internal("LIKE has two operands".into()));
     };
     let ty = SqlType::from(Scalar::Text);
     let is_whole = match constant(&pattern.expr, pattern.ty) {
-        Some(Datum::Text(pattern)) => pattern.bytes().rev().take_while(|b| *b == b'\\').count() % 2 == 0,
+        Some(Datum::Text(pattern)) => {
+            pattern.bytes().rev().take_while(|b| *b == b'\\').count() % 2 == 0 && pattern.len() <= NATIVE_PATTERN_BYTES_MAX
+        }
         Some(Datum::Null) => true,
         _ => false,
     };

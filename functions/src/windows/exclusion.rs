@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use common::datum::Datum;
+use common::interrupt;
 use common::sqlstate::SqlState;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
 use datafusion::arrow::compute::{filter, partition};
@@ -226,6 +227,7 @@ impl PartitionEvaluator for Evaluator {
 
     /// `values` are the arguments, and behind them what the window is ordered by.
     fn evaluate(&mut self, values: &[ArrayRef], range: &Range<usize>) -> DataFusionResult<ScalarValue> {
+        interrupt::ticks(1 + range.len());
         let (arguments, order) = values.split_at_checked(self.expressions.len()).ok_or_else(|| internal("a window lacks its arguments"))?;
         let row = self.row;
         self.row += 1;

@@ -9,6 +9,7 @@ use std::cell::RefCell;
 use std::cmp::Ordering;
 
 use bigdecimal::ToPrimitive;
+use common::interrupt;
 use common::numeric::Numeric;
 use common::sqlstate::SqlState;
 
@@ -231,6 +232,7 @@ impl<'a> Run<'a> {
 
     /// Applies accessors; `unwrap`: an array may stand for its elements.
     fn steps(&mut self, steps: &[Step], item: Item<'a>, results: &mut Results<'_, 'a>, unwrap: bool) -> Found {
+        interrupt::tick();
         let Some((step, rest)) = steps.split_first() else { return append(results, item) };
         let unwraps = unwrap && matches!(*item, Json::Array(_));
         match step {

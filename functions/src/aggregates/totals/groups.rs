@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use common::columns::array_from;
 use common::datum::Datum;
+use common::interrupt;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array};
 use datafusion::arrow::buffer::NullBuffer;
 use datafusion::arrow::datatypes::{DataType, Int64Type};
@@ -107,6 +108,7 @@ impl<N: Number> Accumulator for TotalAccumulator<N> {
     }
 
     fn evaluate(&mut self) -> DataFusionResult<ScalarValue> {
+        interrupt::tick();
         super::super::udf::scalar(&finish(&self.plan, self.total(), self.count)?, self.plan.result)
     }
 
