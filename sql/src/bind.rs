@@ -37,6 +37,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use common::interrupt;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use datafusion::common::Column;
@@ -168,6 +169,8 @@ pub(crate) struct Binder<'a> {
     missing_rows: Cell<MissingRows>,
     /// How many more expressions are bound before the statement is given up.
     steps_left: Cell<usize>,
+    /// How often a WITH query, or a query inside a view, has been bound.
+    expansions: Cell<usize>,
 }
 
 /// A part that is bound in several ways to find out what it means, with such parts inside, takes twice the time for each of them. Nobody waits for more
@@ -397,10 +400,13 @@ impl<'a> Binder<'a> {
             locking: RefCell::default(),
             with_row_keys: Cell::new(false),
             steps_left: Cell::new(STEPS_MAX + source.len()),
+            expansions: Cell::new(0),
         }
     }
 
     pub(crate) fn cx(&self) -> ExprContext<'_> {
+        // Nearly every expression that is bound passes here.
+        interrupt::check();
         ExprContext { settings: &self.settings, parameters: self.parameters }
     }
 

@@ -90,15 +90,20 @@ impl Binder<'_> {
         let column = |window: &Expr| Expr::Column(super::select::result_column(window));
         let (number_column, rank_column) = (column(&number), column(&rank));
         plan = super::select::window_plan(plan, vec![number, rank])?;
-        let first = match &skip {
-            Some(skip) => datafusion::logical_expr::when(skip.clone().is_null(), lit(0_i64)).otherwise(skip.clone())?,
-            None => lit(0_i64),
-        };
+        // A count may be a subquery with counts of its own: each stands in the plan once, or the plan would double at each level.
+        let mut first = lit(0_i64);
+        if let Some(mut skip) = skip {
+            if super::needs_plan(&skip) {
+                let computed;
+                (plan, computed) = self.extend(plan, TypedExpr::new(skip, Scalar::Int8))?;
+                skip = computed.expr;
+            }
+            first = datafusion::logical_expr::when(skip.clone().is_null(), lit(0_i64)).otherwise(skip)?;
+        }
         let in_type = |column: Expr| datafusion::logical_expr::cast(column, arrow::datatypes::DataType::Int64);
         plan = super::relation::filter(plan, in_type(number_column).gt(first.clone()))?;
         if let Some(fetch) = fetch {
-            let within = in_type(rank_column).lt_eq(first + fetch.clone());
-            plan = super::relation::filter(plan, fetch.is_null().or(within))?;
+            plan = super::relation::filter(plan, in_type(rank_column).lt_eq(first + fetch).is_not_false())?;
         }
         self.project(sorted(plan, order), columns)
     }

@@ -3,8 +3,12 @@
 //! A WITH query is bound anew wherever it is named, and becomes a part of the plan there. Two kinds cannot be. A change of rows is carried out by itself,
 //! once and to the end, and its rows are given to the plans that name it. The rows of a query that answers something else each time are kept in an array,
 //! beside which the rest runs; where a statement has several plans, that query is carried out by itself too.
+//!
+//! A WITH query that is read more than once and is built of many references to others is kept in the same way. Otherwise a chain of queries that each read
+//! the one before twice would double the plan at each link.
 
 use std::ops::ControlFlow;
+use std::rc::Rc;
 
 use common::sqlstate::SqlState;
 use common::types::SqlType;
@@ -28,6 +32,9 @@ use super::scope::{Scope, folded};
 use crate::bound::{BoundPart, BoundParts, BoundQuery, BoundStatement};
 use crate::error::{BindError, Result};
 use crate::given_rows::GivenRows;
+
+/// Expansions of other WITH queries and views from which a WITH query is computed once rather than at each reference.
+const LARGE_EXPANSIONS: usize = 60;
 
 impl Binder<'_> {
     /// A query as a statement; its body may be a change.
@@ -77,8 +84,8 @@ impl Binder<'_> {
             if reads(query, &cte.name) == 0 {
                 self.cte_relation(&cte, &ctes)?;
             }
-            let shared = reads_again(query, &cte.name).then(|| self.cte_relation(&cte, &ctes)).transpose()?;
-            let Some(relation) = shared.filter(|shared| is_volatile_plan(&shared.plan)) else {
+            let shared = reads_again(query, &cte.name).then(|| self.measured_cte(&cte, &ctes)).transpose()?;
+            let Some((relation, _)) = shared.filter(|(shared, is_large)| *is_large || is_volatile_plan(&shared.plan)) else {
                 ctes.queries.push(cte);
                 continue;
             };
@@ -91,6 +98,13 @@ impl Binder<'_> {
         arrays.into_iter().try_rfold(self.query_body(query, outer, Some(&ctes))?, |body, array| {
             self.project(join_plan(array, LogicalPlan::Subquery(as_subquery(body.plan)), JoinType::Inner, lit(true))?, body.columns)
         })
+    }
+
+    /// A reference to a WITH query, and whether it is too large to repeat.
+    fn measured_cte(&self, cte: &Rc<Cte<'_>>, seen: &Ctes<'_>) -> Result<(Relation, bool)> {
+        let before = self.expansions.get();
+        let relation = self.cte_relation(cte, seen)?;
+        Ok((relation, self.expansions.get() - before >= LARGE_EXPANSIONS))
     }
 
     /// The rows of an array of them.
@@ -119,10 +133,15 @@ impl Binder<'_> {
             let body = if is_change(tree) {
                 self.change_part(tree, &ctes, reads(whole, &folded(&tree.alias.name)) == 0)?
             } else {
-                let relation = self.cte_relation(&all.queries[at], &ctes)?;
-                let is_once = has_several_plans(whole) && is_volatile_plan(&relation.plan) && reads_again(whole, &folded(&tree.alias.name));
+                let (relation, is_large) = self.measured_cte(&all.queries[at], &ctes)?;
+                if is_large && !has_several_plans(whole) {
+                    // Only faults are sought here, and `inner_with` finds those of the rest.
+                    return Ok(all);
+                }
+                let is_costly = || is_large || is_volatile_plan(&relation.plan);
+                let is_once = has_several_plans(whole) && is_costly() && reads_again(whole, &folded(&tree.alias.name));
                 if !is_once {
-                    ctes.queries.push(std::rc::Rc::clone(&all.queries[at]));
+                    ctes.queries.push(Rc::clone(&all.queries[at]));
                     continue;
                 }
                 self.query_part(relation)?

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use common::error::Report;
+use common::interrupt;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::common::DFSchema;
@@ -30,9 +31,16 @@ use super::relation::{Output, Relation};
 use super::scope::{Scope, folded};
 use crate::error::{BindError, Result};
 
+/// WITH queries and views are bound again for each reference, so a short text can stand for a huge plan. This limits the memory of that plan.
+const EXPANSIONS_MAX: usize = 20_000;
+
 impl Binder<'_> {
     /// Binds a query that stands in `outer`.
     pub(crate) fn query(&self, query: &Query, outer: Option<&Environment<'_>>, ctes: Option<&Ctes<'_>>) -> Result<Relation> {
+        interrupt::check();
+        if !self.views.borrow().is_empty() {
+            self.count_expansion()?;
+        }
         if !query.locks.is_empty() {
             return self.locking_query(query, outer, ctes);
         }
@@ -40,6 +48,15 @@ impl Binder<'_> {
             Some(with) => self.inner_with(with, query, outer, ctes),
             None => self.query_body(query, outer, ctes),
         }
+    }
+
+    fn count_expansion(&self) -> Result<()> {
+        self.expansions.set(self.expansions.get() + 1);
+        if self.expansions.get() > EXPANSIONS_MAX + self.source.len() {
+            let message = "the statement is too complex: its views and WITH queries expand to too many queries";
+            return Err(BindError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
+        }
+        Ok(())
     }
 
     /// A query but for its WITH clause.
@@ -275,6 +292,7 @@ impl Binder<'_> {
 
     /// A reference to a WITH query.
     pub(crate) fn cte_relation(&self, cte: &Rc<Cte<'_>>, seen: &Ctes<'_>) -> Result<Relation> {
+        self.count_expansion()?;
         let around = seen.around;
         let mut relation = match &cte.body {
             CteBody::Kept(array) => self.kept_relation(array)?,
