@@ -1,4 +1,4 @@
-//! Whether a statement has begun to commit: from then on nobody can cancel it, because nobody could tell its client what became of it.
+//! Whether a statement is committing: meanwhile nobody can cancel it, because nobody could tell its client what became of it.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -18,14 +18,25 @@ impl CommitPhase {
         self.0.load(Ordering::Acquire)
     }
 
-    /// The work of a statement, whose commit is noted here.
+    /// A step of a statement, whose commit is noted here.
     pub(crate) fn watch<F: Future>(&self, work: F) -> impl Future<Output = F::Output> {
+        self.0.store(false, Ordering::Release);
         PHASE.scope(self.clone(), work)
     }
 }
 
 /// The statement that runs in this task begins to commit.
 pub(crate) fn begin() {
+    set(true);
+}
+
+/// The statement, a procedure or DO block, continues after a COMMIT of its own. An interrupt that came during the commit takes effect here.
+pub(crate) fn end() {
+    set(false);
+    common::interrupt::check_now();
+}
+
+fn set(has_begun: bool) {
     // Without a statement (work in the background), nobody asks.
-    let _unwatched = PHASE.try_with(|phase| phase.0.store(true, Ordering::Release));
+    let _unwatched = PHASE.try_with(|phase| phase.0.store(has_begun, Ordering::Release));
 }

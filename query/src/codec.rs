@@ -19,15 +19,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::scan::ScanSpec;
 use crate::scan_exec::ScanExec;
+use crate::yielding::{with_checkpoints, without_checkpoints};
 
 /// A plan as bytes.
 pub fn encode(plan: &Arc<dyn ExecutionPlan>) -> Result<Bytes> {
-    physical_plan_to_bytes_with_extension_codec(Arc::clone(plan), &PlanCodec)
+    physical_plan_to_bytes_with_extension_codec(without_checkpoints(Arc::clone(plan))?, &PlanCodec)
 }
 
 /// Reads what [`encode`] wrote.
 pub fn decode(bytes: &[u8], context: &TaskContext) -> Result<Arc<dyn ExecutionPlan>> {
-    physical_plan_from_bytes_with_extension_codec(bytes, context, &PlanCodec)
+    with_checkpoints(physical_plan_from_bytes_with_extension_codec(bytes, context, &PlanCodec)?)
 }
 
 #[derive(Serialize, Deserialize)]

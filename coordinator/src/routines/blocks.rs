@@ -2,6 +2,7 @@
 
 use common::datum::Datum;
 use common::error::Report;
+use common::interrupt;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use plpgsql::tree::{Block, Condition, Diagnostic, Target, VariableId};
@@ -57,6 +58,8 @@ impl Interpreter<'_> {
             }
             Err(error) => error,
         };
+        // No handler runs in a statement that was interrupted, or whose session has ended.
+        interrupt::check_now();
         let handler = block.handlers.iter().find(|handler| handler.conditions.iter().any(|condition| takes(*condition, &error)));
         let Some(handler) = handler else {
             self.session.release_savepoint(savepoint);

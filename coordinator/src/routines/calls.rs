@@ -4,16 +4,16 @@
 use std::any::Any;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use arrow::record_batch::RecordBatch;
 use common::datum::Datum;
 use common::error::Report;
+use common::interrupt::{self, Task};
 use common::sqlstate::SqlState;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::LogicalPlan;
 use functions::domains::checks_by_routines;
 use functions::routines::{Invocation, as_call};
-use futures::StreamExt;
 use query::context::StatementContext;
+use query::memory::Spool;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -22,10 +22,8 @@ use crate::result::ResultStream;
 use crate::session::Session;
 use crate::system_views::SystemContext;
 
-/// Kernels that wait at a time, each with a thread. More could leave none for the functions.
-const WAITING_MAX: usize = 256;
-/// Memory that the rows of one plan with such calls may take.
-const ROWS_BYTES_MAX: usize = 512 << 20;
+/// Kernels of all sessions that wait at a time, each with a thread. More could leave none for the functions.
+const WAITING_MAX: usize = common::tasks::BLOCKING_THREADS_MAX * 4 / 5;
 
 static WAITING: AtomicUsize = AtomicUsize::new(0);
 
@@ -54,7 +52,8 @@ impl Caller {
         let before = WAITING.fetch_add(1, Ordering::Relaxed);
         let _waiting = Waiting;
         if before >= WAITING_MAX {
-            return Err(Report::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded"));
+            return Err(Report::new(SqlState::INSUFFICIENT_RESOURCES, "too many function calls are running")
+                .with_detail(format!("The queries of all sessions may wait for {WAITING_MAX} user-defined functions at a time.")));
         }
         let (answer, answered) = oneshot::channel();
         let request = Request { invocation, rows, answer };
@@ -94,7 +93,14 @@ pub(crate) async fn serve(
     batches: ResultStream,
     mut calls: mpsc::Receiver<Request>,
 ) -> Result<ResultStream, Report> {
-    let mut reading = AbortOnDropHandle::new(common::tasks::spawn("plan_with_calls", read(batches)));
+    let signal = interrupt::current();
+    let reading = async move {
+        match signal {
+            Some(signal) => Task::new(signal, Box::pin(Spool::collect(batches))).await?,
+            None => Spool::collect(batches).await,
+        }
+    };
+    let mut reading = AbortOnDropHandle::new(common::tasks::spawn("plan_with_calls", reading));
     loop {
         tokio::select! {
             biased;
@@ -106,22 +112,8 @@ pub(crate) async fn serve(
             }
             read = &mut reading => {
                 let batches = read.map_err(|error| Report::internal(format!("a plan with calls failed: {error}")))??;
-                return Ok(Box::pin(futures::stream::iter(batches.into_iter().map(Ok))));
+                return Ok(batches.into_stream());
             }
         }
     }
-}
-
-async fn read(mut batches: ResultStream) -> Result<Vec<RecordBatch>, Report> {
-    let (mut all, mut bytes) = (Vec::new(), 0);
-    while let Some(batch) = batches.next().await {
-        let batch = batch?;
-        bytes += batch.get_array_memory_size();
-        if bytes > ROWS_BYTES_MAX {
-            return Err(Report::new(SqlState::OUT_OF_MEMORY, "out of memory")
-                .with_detail(format!("The rows of a statement that calls functions take more than {ROWS_BYTES_MAX} bytes.")));
-        }
-        all.push(batch);
-    }
-    Ok(all)
 }

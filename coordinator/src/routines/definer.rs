@@ -51,11 +51,17 @@ pub(crate) fn prepare_as_server(
     statement: &ParsedStatement,
     declared: Vec<Option<SqlType>>,
 ) -> Result<Arc<Prepared>, Report> {
+    /// Restores the session's role, also when binding is interrupted.
+    struct Elevated<'a>(&'a mut Session, Authority);
+    impl Drop for Elevated<'_> {
+        fn drop(&mut self) {
+            self.0.settings.set_authority(self.1.clone());
+        }
+    }
     let authority = session.settings.authority().clone();
     session.settings.set_authority(authority.with_definer(Identity::bootstrap("postgres")));
-    let prepared = session.prepare(statement, declared);
-    session.settings.set_authority(authority);
-    prepared
+    let elevated = Elevated(session, authority);
+    elevated.0.prepare(statement, declared)
 }
 
 /// Binds a statement again, with the rights that it was bound with.

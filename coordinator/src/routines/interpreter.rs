@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use common::datum::Datum;
 use common::error::{Report, SqlError};
+use common::interrupt;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::resolve::{self, Subscript};
@@ -90,9 +91,10 @@ impl<'s> Interpreter<'s> {
 
     pub(super) fn statements<'a>(&'a mut self, statements: &'a [Statement]) -> BoxFuture<'a, Result<Flow, Report>> {
         Box::pin(async move {
+            // A program that only computes lets others run, and can be cancelled: also one whose loop is empty.
+            tokio::task::consume_budget().await;
             for statement in statements {
-                // A program that only computes lets others run, and can be cancelled.
-                tokio::task::consume_budget().await;
+                interrupt::check();
                 self.line = statement.line;
                 let flow = match self.statement(&statement.kind).await {
                     Ok(flow) => flow,
@@ -462,7 +464,9 @@ impl<'s> Interpreter<'s> {
         if !self.is_outermost {
             return Err(Report::new(SqlState::INVALID_TRANSACTION_TERMINATION, "invalid transaction termination"));
         }
-        Box::pin(transaction_control::next_implicit(self.session, commit, chain)).await
+        Box::pin(transaction_control::next_implicit(self.session, commit, chain)).await?;
+        crate::commit_phase::end();
+        Ok(())
     }
 }
 

@@ -1,14 +1,20 @@
 //! What may end a statement before its time: a cancel request, a time limit, the end of the connection or of the node.
+//!
+//! A statement that waits is dropped; one that computes is ended at its next interruption point ([`common::interrupt`]).
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::io;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 use std::time::Duration;
 
 use common::error::Report;
+use common::interrupt::{self, Interrupted, Signal};
 use common::sqlstate::SqlState;
 use futures::FutureExt;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -16,9 +22,12 @@ use crate::commit_phase::CommitPhase;
 use crate::coordinator::Coordinator;
 use crate::session::Session;
 use crate::wire::connection::{Connection, ConnectionError};
+use crate::wire::socket::Hangup;
 
 /// A statement that writes is given this long to end by itself. One that has begun to commit is waited for: its client must be told what became of it.
-const WRITE_GRACE: Duration = Duration::from_millis(500);
+const WRITE_GRACE: Duration = Duration::from_millis(50);
+/// How long a worker that does not answer may delay the end of a statement.
+const CANCEL_WAITS_TIME_MAX: Duration = Duration::from_millis(150);
 
 /// Why a statement did not end well.
 #[derive(Debug)]
@@ -49,12 +58,74 @@ impl From<ConnectionError> for Failure {
 
 /// A running statement's limits.
 pub(super) struct Guard {
-    cancel: CancellationToken,
-    end: CancellationToken,
-    deadline: Option<Instant>,
+    limits: Arc<Limits>,
     writes: bool,
     coordinator: Arc<Coordinator>,
     session: i32,
+    steps: Mutex<Steps>,
+}
+
+/// The steps of a statement that has many (batches of a result, pieces of COPY), none of which may have to wait.
+#[derive(Default)]
+struct Steps {
+    has_begun: bool,
+    yields_at: Option<Instant>,
+}
+
+impl Steps {
+    /// Whether others should run before the next step. The first step reads no clock.
+    fn should_yield(&mut self) -> bool {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            return false;
+        }
+        let now = Instant::now();
+        let is_due = self.yields_at.is_some_and(|at| at <= now);
+        if is_due || self.yields_at.is_none() {
+            self.yields_at = Some(now + interrupt::SLICE);
+        }
+        is_due
+    }
+}
+
+/// What ends a statement, in the form that the threads which compute for it can ask.
+struct Limits {
+    cancel: CancellationToken,
+    end: CancellationToken,
+    deadline: Option<Instant>,
+    hangup: OnceLock<Hangup>,
+    phase: CommitPhase,
+}
+
+impl Signal for Limits {
+    fn is_raised(&self) -> bool {
+        !self.phase.has_begun() && (self.reached().is_some() || self.hangup.get().is_some_and(Hangup::has_happened))
+    }
+}
+
+impl Limits {
+    fn reached(&self) -> Option<Report> {
+        if self.end.is_cancelled() {
+            Some(shut_down())
+        } else if self.cancel.is_cancelled() {
+            Some(Interrupted.into())
+        } else {
+            self.deadline.filter(|deadline| *deadline <= Instant::now()).map(|_| timed_out())
+        }
+    }
+
+    async fn ended(&self) -> Report {
+        let too_late = async {
+            match self.deadline {
+                Some(deadline) => tokio::time::sleep_until(deadline).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            () = self.end.cancelled() => shut_down(),
+            () = self.cancel.cancelled() => Interrupted.into(),
+            () = too_late => timed_out(),
+        }
+    }
 }
 
 impl Guard {
@@ -68,75 +139,117 @@ impl Guard {
             token.clone()
         };
         let deadline = session.settings.timeouts().statement.map(|limit| Instant::now() + limit);
-        Self {
-            cancel,
-            end: session.connected.connection.clone(),
-            deadline,
-            writes,
-            coordinator: Arc::clone(&session.coordinator),
-            session: session.connected.pid,
-        }
+        let end = session.connected.connection.clone();
+        let limits = Arc::new(Limits { cancel, end, deadline, hangup: OnceLock::new(), phase: CommitPhase::default() });
+        Self { limits, writes, coordinator: Arc::clone(&session.coordinator), session: session.connected.pid, steps: Mutex::default() }
+    }
+
+    /// The same limits, once it is known whether the statement writes.
+    pub(super) fn writing(self, writes: bool) -> Self {
+        Self { writes, ..self }
+    }
+
+    /// The same limits, and the end of this connection.
+    pub(super) fn watching(self, connection: &Connection) -> Self {
+        self.watch(connection);
+        self
+    }
+
+    /// Runs a step that does not wait, such as parsing or binding, to its end or to the first thing that ends it.
+    pub(super) fn compute<T>(&self, work: impl FnOnce() -> Result<T, Report>) -> Result<T, Failure> {
+        self.outcome(interrupt::run(self.signal(), work))
     }
 
     /// Runs a step of the statement to its end, or to the first thing that ends it. The connection is watched meanwhile.
     pub(super) async fn run<T>(&self, connection: &mut Connection, work: impl Future<Output = Result<T, Report>>) -> Result<T, Failure> {
-        let phase = CommitPhase::default();
-        let work = phase.watch(work);
-        tokio::pin!(work);
+        self.watch(connection);
+        if self.steps.lock().should_yield() {
+            tokio::task::yield_now().await;
+            if let Some(report) = self.limits.reached().filter(|_| !self.limits.phase.has_begun()) {
+                return Err(self.failure(report));
+            }
+        }
+        let mut work = pin!(self.limits.phase.watch(work));
+        let mut work = poll_fn(|context| match interrupt::run(self.signal(), || work.as_mut().poll(context)) {
+            Ok(polled) => polled.map(Ok),
+            Err(interrupted) => Poll::Ready(Err(interrupted)),
+        });
         let report = tokio::select! {
             biased;
-            result = &mut work => return result.map_err(Failure::from),
+            result = &mut work => return self.outcome(result),
             // A statement that computes uses up what tokio lets a task do at a time; what ends it must be looked at all the same.
-            report = tokio::task::unconstrained(self.ended()) => report,
+            report = tokio::task::unconstrained(self.limits.ended()) => report,
             () = tokio::task::unconstrained(connection.closed()) => return Err(gone()),
         };
         if !self.writes {
             return Err(self.failure(report));
         }
-        // One that waits for a lock commits nothing: its wait ends at once.
-        let waits_end = self.coordinator.cancel_waits(self.session);
-        let ending = async { tokio::join!(work, waits_end).0 };
-        tokio::pin!(ending);
-        let ended = match tokio::time::timeout(WRITE_GRACE, &mut ending).await {
-            // Its client must hear what became of it.
-            Err(_) if phase.has_begun() => Ok(ending.await),
-            ended => ended,
-        };
-        match ended {
-            Ok(Err(error)) if error.sqlstate == SqlState::QUERY_CANCELED => Err(self.failure(report)),
-            Ok(result) => result.map_err(Failure::from),
-            Err(_) => Err(self.failure(report)),
+        tokio::select! {
+            biased;
+            result = &mut work => self.outcome(result),
+            // It is large, and seldom needed.
+            () = tokio::task::unconstrained(Box::pin(self.wind_down())) => Err(self.failure(report)),
+        }
+    }
+
+    /// Ends the lock waits of an interrupted statement that writes, and returns when its work may be dropped.
+    async fn wind_down(&self) {
+        loop {
+            // One that waits for a lock commits nothing, also in its commit. It may begin to wait after this call, so the call is repeated.
+            let waits_end = tokio::time::timeout(CANCEL_WAITS_TIME_MAX, self.coordinator.cancel_waits(self.session));
+            let _ended_or_not = tokio::join!(waits_end, tokio::time::sleep(WRITE_GRACE));
+            if !self.limits.phase.has_begun() {
+                return;
+            }
         }
     }
 
     /// Sends what is in the output, as long as the statement may run.
     pub(super) async fn flush_if_much(&self, connection: &mut Connection) -> Result<(), Failure> {
+        let mut flushing = pin!(connection.flush_if_much());
+        if let Poll::Ready(sent) = futures::poll!(&mut flushing) {
+            return Ok(sent?);
+        }
         let report = tokio::select! {
             biased;
-            sent = connection.flush_if_much() => return Ok(sent?),
-            report = self.ended() => report,
+            report = tokio::task::unconstrained(self.limits.ended()) => report,
+            sent = flushing => return Ok(sent?),
         };
         Err(self.failure(report))
     }
 
-    fn failure(&self, report: Report) -> Failure {
-        // Who ends a connection ends its statement too.
-        if self.end.is_cancelled() { ConnectionError::Fatal(Box::new(shut_down())).into() } else { report.into() }
+    fn watch(&self, connection: &Connection) {
+        self.limits.hangup.get_or_init(|| connection.hangup());
     }
 
-    async fn ended(&self) -> Report {
-        let too_late = async {
-            match self.deadline {
-                Some(deadline) => tokio::time::sleep_until(deadline).await,
-                None => std::future::pending().await,
-            }
+    fn signal(&self) -> Arc<dyn Signal> {
+        Arc::clone(&self.limits) as Arc<dyn Signal>
+    }
+
+    /// What the client is told of a step that has ended.
+    fn outcome<T>(&self, result: Result<Result<T, Report>, Interrupted>) -> Result<T, Failure> {
+        let error = match result.unwrap_or_else(|interrupted| Err(interrupted.into())) {
+            // The statement itself may have ended its session.
+            Ok(_) if !self.writes && self.limits.end.is_cancelled() => shut_down(),
+            Ok(value) => return Ok(value),
+            Err(error) => error,
         };
-        tokio::select! {
-            () = self.end.cancelled() => shut_down(),
-            () = self.cancel.cancelled() => Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request"),
-            () = too_late => Report::new(SqlState::QUERY_CANCELED, "canceling statement due to statement timeout"),
+        // An interrupted task can make others fail in any way; but the error of a commit tells what became of it.
+        let may_be_interrupt = error.sqlstate == SqlState::QUERY_CANCELED || !self.limits.phase.has_begun();
+        match self.limits.reached() {
+            Some(report) if may_be_interrupt => Err(self.failure(report)),
+            _ => Err(error.into()),
         }
     }
+
+    fn failure(&self, report: Report) -> Failure {
+        // Who ends a connection ends its statement too.
+        if self.limits.end.is_cancelled() { ConnectionError::Fatal(Box::new(shut_down())).into() } else { report.into() }
+    }
+}
+
+fn timed_out() -> Report {
+    Report::new(SqlState::QUERY_CANCELED, "canceling statement due to statement timeout")
 }
 
 /// Runs a statement, or a part of one. A panic, which is a fault of ours, is its failure, and not the end of the connection.
