@@ -6,6 +6,9 @@
 //! PostgreSQL has two forms. The plain one puts each operator in parentheses; the pretty one leaves out those that nobody needs, by rules of its own
 //! ([`Form`]). The layout is the same.
 //!
+//! A dump must be able to run what is written here. So the text is bound once more, and where the casts that PostgreSQL shows make it invalid or change
+//! its types, the definition is written without them.
+//!
 //! | file | what it writes |
 //! | --- | --- |
 //! | `constants` | constants |
@@ -14,18 +17,25 @@
 //! | `calls` | functions, aggregates, windows |
 //! | `queries` | queries and their clauses |
 //! | `from_items` | FROM |
+//! | `rows` | rows, and what `.*` stands for |
+//! | `verbatim` | all other expressions |
 
 mod calls;
 mod constants;
 mod from_items;
+mod key_dependence;
 mod operators;
 mod queries;
+mod rows;
 mod terms;
+mod verbatim;
 
 use std::sync::Arc;
 
+use common::ids::Oid;
 use common::types::SqlType;
-use functions::context::{ParameterTypes, SessionSettings};
+use functions::context::{CastContext, ParameterTypes, SessionSettings};
+use functions::resolve;
 use types::quoting::quote_ident;
 
 use super::Binder;
@@ -70,10 +80,41 @@ impl Deparser<'_> {
         let parameters = ParameterTypes::default();
         let binder = Binder::new(self.view, self.settings, &parameters, "");
         binder.views.borrow_mut().push(Arc::clone(view));
-        let writer = Writer { binder: &binder, settings: self.settings, pretty: self.pretty };
-        let naming = Naming { names: Some(names), is_visible: true };
-        let text = binder.in_definition(|| writer.query(&query, &Around::default(), &naming, 0))?;
-        Ok(format!("{};", finished(&text)))
+        let wanted = self.column_types(view, true);
+        let write = |writer: &Writer<'_, '_>| {
+            let naming = Naming { names: Some(names), is_visible: true };
+            let text = binder.in_definition(|| writer.query(&query, &Around::default(), &naming, 0))?;
+            Ok(format!("{};", finished(&text)))
+        };
+        self.checked(&binder, write, |text: &String| {
+            self.column_types(&Arc::new(ViewInfo { query: text.clone(), ..ViewInfo::clone(view) }), false) == wanted
+        })
+    }
+
+    /// The types of a query's columns; `None` when it is refused. Unless `is_stored`, its names mean what they mean to the reader.
+    fn column_types(&self, view: &Arc<ViewInfo>, is_stored: bool) -> Option<Vec<Oid>> {
+        let query = super::view::query_of(view).ok()?;
+        let parameters = ParameterTypes::default();
+        let binder = Binder::new(self.view, self.settings, &parameters, "");
+        binder.views.borrow_mut().push(Arc::clone(view));
+        let bind = || binder.query(&query, None, None).and_then(|relation| binder.settled(relation));
+        let relation = if is_stored { binder.in_definition(bind) } else { bind() };
+        Some(relation.ok()?.columns.iter().map(|column| column.value.ty.oid()).collect())
+    }
+
+    /// What `write` gives with implicit casts; without them where only that passes the check.
+    fn checked<'b, T>(
+        &'b self,
+        binder: &Binder<'b>,
+        write: impl Fn(&Writer<'_, '_>) -> Result<T>,
+        is_valid: impl Fn(&T) -> bool,
+    ) -> Result<T> {
+        let attempt = |shows_casts| write(&Writer { binder, settings: self.settings, pretty: self.pretty, shows_casts });
+        match attempt(true) {
+            Ok(written) if is_valid(&written) => Ok(written),
+            Ok(written) => Ok(attempt(false).ok().filter(is_valid).unwrap_or(written)),
+            Err(_) => attempt(false),
+        }
     }
 
     /// An expression over these rows. `ty`: what a constant without a type is read as.
@@ -90,20 +131,26 @@ impl Deparser<'_> {
         let items = rows.iter().map(|(name, columns)| {
             // A domain's value is no column, and is written as the keyword that it is.
             let shown = |(column, _): &(String, SqlType)| if *name == DOMAIN { column.to_ascii_uppercase() } else { quote_ident(column) };
-            Item { name: if *name == DOMAIN { String::new() } else { (*name).to_owned() }, columns: columns.iter().map(shown).collect() }
+            let columns = columns.iter().map(shown).collect();
+            Item { name: if *name == DOMAIN { String::new() } else { (*name).to_owned() }, columns, is_renamed: false }
         });
         let items = items.collect();
         let level = Level { env: &Environment::new(&scope, None, None, BY_ITSELF), items, outer: None, taken: Vec::new() };
-        let writer = Writer { binder: &binder, settings: self.settings, pretty: self.pretty };
-        let written = binder.in_definition(|| {
-            let written = writer.expression(&tree, &level, 0)?;
-            match ty {
-                Some(ty) => writer.decided(written, ty),
-                None => writer.settled(written),
-            }
-        })?;
-        let is_name_or_call = matches!(written.form, Form::Column | Form::Call | Form::Choice);
-        Ok(Definition { text: finished(&written.text), is_name_or_call })
+        let write = |writer: &Writer<'_, '_>| {
+            let written = binder.in_definition(|| {
+                let written = writer.expression(&tree, &level, 0)?;
+                match ty {
+                    Some(ty) => writer.decided(written, ty),
+                    None => writer.settled(written),
+                }
+            })?;
+            let is_name_or_call = matches!(written.form, Form::Column | Form::Call | Form::Choice);
+            Ok(Definition { text: finished(&written.text), is_name_or_call })
+        };
+        self.checked(&binder, write, |written: &Definition| {
+            let bound = parse::parse_expression(&written.text).ok().and_then(|again| binder.expression(&again, level.env).ok());
+            bound.is_some_and(|bound| ty.is_none_or(|ty| resolve::cast(&binder.cx(), bound, ty, CastContext::Assignment).is_ok()))
+        })
     }
 }
 
@@ -128,6 +175,8 @@ struct Writer<'b, 'a> {
     /// Those of who reads what is written.
     settings: &'a SessionSettings,
     pretty: bool,
+    /// Whether the casts that binding adds are written.
+    shows_casts: bool,
 }
 
 /// A FROM item under the names that it has in the text that is written.
@@ -136,6 +185,8 @@ struct Item {
     name: String,
     /// Quoted where they need it.
     columns: Vec<String>,
+    /// Some columns have another name than their own, because two had the same.
+    is_renamed: bool,
 }
 
 /// A query whose expressions are written.
@@ -175,6 +226,8 @@ enum Form {
     Choice,
     /// Anything else that ends by itself: a constant, CASE, an array, a subscript.
     Plain,
+    /// A FROM item's row, with the cast that keeps it one value.
+    WholeRow,
     /// `+` and `-`, `*` and its like, any other operator.
     Sum,
     Product,
@@ -199,13 +252,15 @@ struct Written {
     form: Form,
     /// A constant whose type is open: its text, `None` for NULL.
     open: Option<Option<String>>,
+    /// Of a row constructor: its entries, whose constants may still get other types.
+    entries: Option<Vec<Written>>,
     /// Whether it names columns of the query.
     has_columns: bool,
 }
 
 impl Written {
     fn new(text: impl Into<String>, ty: impl Into<SqlType>, form: Form) -> Self {
-        Self { text: text.into(), ty: ty.into(), form, open: None, has_columns: false }
+        Self { text: text.into(), ty: ty.into(), form, open: None, entries: None, has_columns: false }
     }
 
     /// The same, noting that parts of it may name columns.
@@ -224,7 +279,7 @@ impl Writer<'_, '_> {
     /// An expression beside an operator.
     fn operand(&self, part: &Written) -> String {
         match part.form {
-            Form::Column | Form::Call | Form::Cast | Form::Choice | Form::Plain => part.text.clone(),
+            Form::Column | Form::Call | Form::Cast | Form::Choice | Form::Plain | Form::WholeRow => part.text.clone(),
             _ if self.pretty => format!("({})", part.text),
             _ => part.text.clone(),
         }

@@ -5,9 +5,12 @@ use common::types::{Scalar, SqlType};
 use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
+use sqlparser::ast::{Ident, ObjectName};
 use types::quoting::quote_ident;
 
 use super::{Form, Writer, Written};
+use crate::bind::collation::named_collation;
+use crate::bind::from_clause::name_parts;
 use crate::error::Result;
 
 impl Writer<'_, '_> {
@@ -19,8 +22,16 @@ impl Writer<'_, '_> {
 
     /// A constant without a type becomes one of this type; anything else stays.
     pub(super) fn decided(&self, written: Written, ty: SqlType) -> Result<Written> {
+        if self.shows_casts { self.typed(written, ty) } else { Ok(written) }
+    }
+
+    /// The same where the definition itself gives the type.
+    pub(super) fn typed(&self, written: Written, ty: SqlType) -> Result<Written> {
+        if let Some(entries) = written.entries.as_ref().filter(|_| ty.row_definition().is_some()) {
+            return self.row(entries.clone(), Some(ty));
+        }
         let Some(open) = &written.open else { return Ok(written) };
-        let Some(text) = open else { return Ok(Written::new(format!("NULL::{}", ty.without_typmod()), ty, Form::Plain)) };
+        let Some(text) = open else { return Ok(Written::new(format!("NULL::{}", self.type_name(ty.without_typmod())), ty, Form::Plain)) };
         if ty.scalar == Scalar::Unknown {
             return Ok(written);
         }
@@ -43,7 +54,7 @@ impl Writer<'_, '_> {
         let text = types::text_output::to_text(value, ty, &self.settings.format);
         let is_bare = match (value, ty.typmod) {
             (Datum::Bool(_), _) => return Written::new(if text == "t" { "true" } else { "false" }, ty, Form::Plain),
-            (Datum::Null, _) => return Written::new(format!("NULL::{ty}"), ty, Form::Plain),
+            (Datum::Null, _) => return Written::new(format!("NULL::{}", self.type_name(ty)), ty, Form::Plain),
             (Datum::Int4(number), _) => *number >= 0,
             // Without a point it would be an integer.
             (Datum::Numeric(_), -1) => text.contains('.') && !text.starts_with('-'),
@@ -64,7 +75,7 @@ impl Writer<'_, '_> {
         let name = by_oid
             .and_then(|oid| self.binder.view.relation_by_oid(common::ids::Oid(oid)))
             .map(|(schema, name)| self.relation_name(&schema, &name));
-        Written::new(format!("{}::{ty}", quoted(name.as_deref().unwrap_or(text))), ty, Form::Plain)
+        Written::new(format!("{}::{}", quoted(name.as_deref().unwrap_or(text)), self.type_name(ty)), ty, Form::Plain)
     }
 
     /// A relation's name, with its schema where the bare name means another one or none.
@@ -82,7 +93,21 @@ impl Writer<'_, '_> {
         let Some((user, is_array)) = settings.types.by_either_oid(ty.oid()) else { return ty.to_string() };
         let is_found = settings.types.found(&settings.search_path, &user.name).is_some_and(|found| found.oid == user.oid);
         let brackets = if is_array { "[]" } else { "" };
-        if is_found { format!("{}{brackets}", quote_ident(&user.name)) } else { ty.to_string() }
+        match if is_found { None } else { settings.types.name_of(user.oid) } {
+            Some((schema, _)) => format!("{}.{}{brackets}", quote_ident(schema), quote_ident(&user.name)),
+            None => format!("{}{brackets}", quote_ident(&user.name)),
+        }
+    }
+
+    /// A collation's name, with its schema where the bare name means another one or none.
+    pub(super) fn collation_name(&self, name: &ObjectName) -> Result<String> {
+        let collation = named_collation(name, &self.binder.settings)?;
+        let own = &collation.definition().name;
+        let bare = ObjectName::from(vec![Ident::with_quote('"', own)]);
+        if named_collation(&bare, self.settings).is_ok_and(|found| found == collation) {
+            return Ok(quote_ident(own));
+        }
+        Ok(name_parts(name)?.iter().map(|part| quote_ident(part)).collect::<Vec<_>>().join("."))
     }
 }
 

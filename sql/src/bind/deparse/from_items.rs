@@ -1,8 +1,10 @@
 //! FROM: each item on a line, joins below what they join.
 
+use std::collections::HashSet;
+
 use sqlparser::ast::{
-    Function, FunctionArgumentList, FunctionArguments, JoinConstraint, JoinOperator, TableAlias, TableFactor, TableSampleKind,
-    TableWithJoins,
+    Expr as Tree, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, JoinConstraint, JoinOperator,
+    TableAlias, TableFactor, TableSampleKind, TableWithJoins,
 };
 use types::quoting::quote_ident;
 
@@ -27,7 +29,7 @@ impl Writer<'_, '_> {
         for (table, factor) in scope.tables.iter().zip(factors) {
             let mut name = table.name.clone();
             let mut columns: Vec<String> = table.columns.iter().map(|column| column.name.clone()).collect();
-            // What has been renamed since has its present name.
+            // What has been renamed since has its present name, but for the columns of USING, which both sides must name alike.
             if let Some(TableFactor::Table { name: relation, alias, args: None, .. }) = factor
                 && !self.is_cte(relation, around)
                 && let Ok(info) = self.binder.relation(relation)
@@ -36,7 +38,7 @@ impl Writer<'_, '_> {
                     name.clone_from(&info.name);
                 }
                 let renamed = alias.as_ref().map_or(0, |alias| alias.columns.len());
-                for (column, shown) in table.columns.iter().zip(&mut columns).skip(renamed) {
+                for (column, shown) in table.columns.iter().zip(&mut columns).skip(renamed).filter(|(column, _)| !column.merged) {
                     let present = column.origin.and_then(|(_, attnum)| info.columns.iter().find(|known| known.attnum == attnum));
                     present.iter().for_each(|present| shown.clone_from(&present.name));
                 }
@@ -44,7 +46,8 @@ impl Writer<'_, '_> {
             let is_taken = |name: &String| around.taken.contains(name) || items.iter().any(|item| item.name == *name);
             let numbered = (1..).map(|number| format!("{name}_{number}"));
             let name = std::iter::once(name.clone()).chain(numbered).find(|name| name.is_empty() || !is_taken(name)).unwrap_or(name);
-            items.push(Item { name, columns: columns.iter().map(|column| quote_ident(column)).collect() });
+            let is_renamed = make_unique(&mut columns);
+            items.push(Item { name, columns: columns.iter().map(|column| quote_ident(column)).collect(), is_renamed });
         }
         Ok(items)
     }
@@ -90,7 +93,11 @@ impl Writer<'_, '_> {
                         (kind, format!(" USING ({})", quoted(&names)))
                     }
                 }
-                JoinConstraint::Natural => (kind, natural(&level.env.scope.tables[start..*at], middle - start)),
+                JoinConstraint::Natural => match natural(&level.env.scope.tables[start..*at], middle - start) {
+                    Some(using) => (kind, using),
+                    None if kind.is_empty() => ("CROSS ", String::new()),
+                    None => (kind, if self.pretty { " ON true" } else { " ON (true)" }.to_owned()),
+                },
             };
             text = format!("{text}{}     {kind}JOIN {right}{condition}", Self::line(base));
             if !self.pretty {
@@ -105,12 +112,16 @@ impl Writer<'_, '_> {
             let Some(alias) = alias else { return self.joined(table_with_joins, at, level, around, base) };
             let inner = self.binder.sources(std::slice::from_ref(table_with_joins), level.env.outer, around.ctes)?.scope;
             let items = self.items(std::slice::from_ref(table_with_joins), &inner, around)?;
+            // The join's columns keep the names that they had when the definition was made.
+            let mut names = items.iter().zip(&inner.tables).flat_map(|(item, table)| item.columns.iter().zip(&table.columns));
+            let is_renamed = names.any(|(shown, column)| *shown != quote_ident(&column.name));
             let env = Environment::new(&inner, level.env.outer, level.env.ctes, "FROM");
             let here = Level { env: &env, items, outer: level.outer, taken: level.taken.clone() };
             let text = self.joined(table_with_joins, &mut 0, &here, around, base)?;
+            let item = &Item { is_renamed: is_renamed || level.items[*at].is_renamed, ..level.items[*at].clone() };
             *at += 1;
             let text = if self.pretty { format!("({text})") } else { text };
-            return Ok(format!("{text} {}", quote_ident(&folded(&alias.name))));
+            return Ok(format!("{text} {}{}", quote_ident(&item.name), column_aliases(Some(alias), item)));
         }
         let item = &level.items[*at];
         *at += 1;
@@ -131,10 +142,14 @@ impl Writer<'_, '_> {
                     }
                 };
                 let mut text = shown;
-                if alias.is_some() || item.name != own {
+                let is_aliased = match self.is_cte(name, around) {
+                    true => !column_aliases(alias.as_ref(), item).is_empty(),
+                    false => !columns.starts_with(&item.columns),
+                };
+                if alias.is_some() || item.name != own || is_aliased {
                     text.push_str(&format!(" {}", quote_ident(&item.name)));
                 }
-                if alias.as_ref().is_some_and(|alias| !alias.columns.is_empty()) && columns != item.columns {
+                if is_aliased {
                     text.push_str(&format!("({})", item.columns.join(", ")));
                 }
                 if let Some(sample) = sample {
@@ -146,8 +161,7 @@ impl Writer<'_, '_> {
                 let outer = if *lateral { Some(level) } else { around.level };
                 let inside = Around { level: outer, ctes: around.ctes, taken: level.names() };
                 let text = self.query(subquery, &inside, &Naming { names: None, is_visible: true }, base + QUERY_INDENT)?;
-                let columns = alias.as_ref().map_or(&[][..], |alias| alias.columns.as_slice());
-                let columns = if columns.is_empty() { String::new() } else { format!("({})", item.columns.join(", ")) };
+                let columns = column_aliases(alias.as_ref(), item);
                 Ok(format!("{}({text}) {}{columns}", if *lateral { "LATERAL " } else { "" }, quote_ident(&item.name)))
             }
             other => self.function_item(other, item, level, base),
@@ -156,7 +170,7 @@ impl Writer<'_, '_> {
 
     fn sample(&self, sample: &TableSampleKind, level: &Level<'_>, base: usize) -> Result<String> {
         let sample = crate::bind::sample::written(sample)?;
-        let text = |tree: &sqlparser::ast::Expr| Ok(self.expression(tree, level, base)?.text);
+        let text = |tree: &Tree| Ok(self.expression(tree, level, base)?.text);
         let arguments = sample.arguments.into_iter().map(text).collect::<Result<Vec<_>>>()?.join(", ");
         let seed = sample.seed.map(text).transpose()?.map(|seed| format!(" REPEATABLE ({seed})"));
         Ok(format!(" TABLESAMPLE {} ({arguments}){}", sample.method, seed.unwrap_or_default()))
@@ -164,36 +178,90 @@ impl Writer<'_, '_> {
 
     fn function_item(&self, factor: &TableFactor, item: &Item, level: &Level<'_>, base: usize) -> Result<String> {
         let call = FunctionItem::of(factor).ok_or_else(|| unknown(&factor.to_string()))?;
-        if name_parts(&call.name)?.first().is_some_and(|name| name == ROWS_FROM) {
-            return Err(unknown("ROWS FROM"));
+        let (ordinality, name) = (if call.with_ordinality { " WITH ORDINALITY" } else { "" }, quote_ident(&item.name));
+        let (names, definitions) = (item.columns.join(", "), self.column_definitions(call.alias)?);
+        let is_rows_from = name_parts(&call.name)?.first().is_some_and(|name| name == ROWS_FROM);
+        let calls = match is_rows_from {
+            true => call.args.iter().map(|arg| self.of_rows_from(arg, level, base)).collect::<Result<Vec<_>>>()?,
+            false => vec![(self.call_in_from(&call, matches!(factor, TableFactor::Table { args: None, .. }), level, base)?, None)],
+        };
+        let calls = match (calls.as_slice(), definitions) {
+            ([(only, None)], None) => only.clone(),
+            ([(only, None)], Some(definitions)) if !call.with_ordinality => return Ok(format!("{only} {name}({definitions})")),
+            (all, outer) => {
+                let one = |(call, own): &(String, Option<String>)| match own.as_ref().or(outer.as_ref()) {
+                    Some(definitions) => format!("{call} AS ({definitions})"),
+                    None => call.clone(),
+                };
+                format!("ROWS FROM({})", all.iter().map(one).collect::<Vec<_>>().join(", "))
+            }
+        };
+        Ok(format!("{calls}{ordinality} {name}({names})"))
+    }
+
+    /// One function of ROWS FROM, with its column definition list. One that has such a list is parsed as a query of it.
+    fn of_rows_from(&self, arg: &FunctionArg, level: &Level<'_>, base: usize) -> Result<(String, Option<String>)> {
+        let FunctionArg::Unnamed(FunctionArgExpr::Expr(tree)) = arg else { return Err(unknown(&arg.to_string())) };
+        match tree {
+            Tree::Subquery(query) => {
+                let inner = query.body.as_select().and_then(|select| FunctionItem::of(&select.from.first()?.relation));
+                let inner = inner.ok_or_else(|| unknown("ROWS FROM"))?;
+                Ok((self.call_in_from(&inner, false, level, base)?, self.column_definitions(inner.alias)?))
+            }
+            Tree::Cast { expr, .. } => {
+                let value = self.expression(tree, level, base)?;
+                Ok((format!("CAST({} AS {})", self.expression(expr, level, base)?.text, self.type_name(value.ty)), None))
+            }
+            other => Ok((self.expression(other, level, base)?.text, None)),
         }
-        let list = FunctionArgumentList { duplicate_treatment: None, args: call.args, clauses: Vec::new() };
+    }
+
+    /// `is_bare`: a function without parentheses, such as CURRENT_DATE.
+    fn call_in_from(&self, call: &FunctionItem<'_>, is_bare: bool, level: &Level<'_>, base: usize) -> Result<String> {
+        let list = FunctionArgumentList { duplicate_treatment: None, args: call.args.clone(), clauses: Vec::new() };
         let function = Function {
-            name: call.name,
+            name: call.name.clone(),
             uses_odbc_syntax: false,
             parameters: FunctionArguments::None,
-            args: FunctionArguments::List(list),
+            args: if is_bare { FunctionArguments::None } else { FunctionArguments::List(list) },
             filter: None,
             null_treatment: None,
             over: None,
             within_group: Vec::new(),
         };
-        let written = self.expression(&sqlparser::ast::Expr::Function(function), level, base)?;
-        let ordinality = if call.with_ordinality { " WITH ORDINALITY" } else { "" };
-        Ok(format!("{}{ordinality} {}({})", written.text, quote_ident(&item.name), self.function_columns(call.alias, item)?))
+        Ok(self.expression(&Tree::Function(function), level, base)?.text)
     }
 
-    /// The names of a function's columns, with their types where the query gives these.
-    fn function_columns(&self, alias: Option<&TableAlias>, item: &Item) -> Result<String> {
-        let given = alias.map_or(&[][..], |alias| alias.columns.as_slice());
-        let column = |(at, name): (usize, &String)| {
-            let ty = given.get(at).and_then(|column| column.data_type.as_ref());
-            let ty = ty.map(|ty| crate::bind::type_name::named_type(ty, &self.binder.settings)).transpose()?;
-            let ty = ty.map(|named| format!(" {}", self.type_name(named.ty))).unwrap_or_default();
-            Ok(format!("{name}{ty}"))
-        };
-        Ok(item.columns.iter().enumerate().map(column).collect::<Result<Vec<_>>>()?.join(", "))
+    /// `a integer, b text`, where an alias gives types.
+    fn column_definitions(&self, alias: Option<&TableAlias>) -> Result<Option<String>> {
+        let mut definitions = Vec::new();
+        for column in alias.iter().flat_map(|alias| &alias.columns) {
+            let Some(ty) = &column.data_type else { return Ok(None) };
+            let named = crate::bind::type_name::named_type(ty, &self.binder.settings)?;
+            definitions.push(format!("{} {}", quote_ident(&folded(&column.name)), self.type_name(named.ty)));
+        }
+        Ok((!definitions.is_empty()).then(|| definitions.join(", ")))
     }
+}
+
+/// `(a, b)` after the name of an item whose columns do not have their own names.
+fn column_aliases(alias: Option<&TableAlias>, item: &Item) -> String {
+    let is_needed = item.is_renamed || alias.is_some_and(|alias| !alias.columns.is_empty());
+    if is_needed { format!("({})", item.columns.join(", ")) } else { String::new() }
+}
+
+/// Numbers the names that occur again; returns whether there were any.
+fn make_unique(names: &mut [String]) -> bool {
+    let mut seen = HashSet::with_capacity(names.len());
+    let mut has_changed = false;
+    for at in 0..names.len() {
+        if !seen.insert(names[at].clone()) {
+            let free = (1..).map(|number| format!("{}_{number}", names[at])).find(|name| !names.contains(name));
+            names[at] = free.unwrap_or_default();
+            has_changed = true;
+        }
+    }
+    has_changed
 }
 
 fn quoted(names: &[String]) -> String {
@@ -201,7 +269,7 @@ fn quoted(names: &[String]) -> String {
 }
 
 /// The columns that a NATURAL JOIN compares: those of the tables before `middle` that one behind it has too.
-fn natural(tables: &[crate::bind::scope::ScopeTable], middle: usize) -> String {
+fn natural(tables: &[crate::bind::scope::ScopeTable], middle: usize) -> Option<String> {
     let (left, right) = tables.split_at(middle);
     let mut names: Vec<String> = Vec::new();
     for column in left.iter().flat_map(|table| &table.columns) {
@@ -210,7 +278,7 @@ fn natural(tables: &[crate::bind::scope::ScopeTable], middle: usize) -> String {
             names.push(column.name.clone());
         }
     }
-    format!(" USING ({})", quoted(&names))
+    (!names.is_empty()).then(|| format!(" USING ({})", quoted(&names)))
 }
 
 /// What each table of the scope stands for, in order; `None` for the name of a join's columns.

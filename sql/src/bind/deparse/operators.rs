@@ -8,7 +8,7 @@ use types::quoting::quote_ident;
 
 use super::{Form, Level, Writer, Written};
 use crate::bind::expression::unnested;
-use crate::bind::operators::row;
+use crate::bind::operators::spread_row as row;
 use crate::error::{BindError, Result};
 use crate::operator_syntax::OperatorName;
 
@@ -174,7 +174,7 @@ impl Writer<'_, '_> {
     /// The entries of a row, or the one value.
     pub(super) fn entries(&self, tree: &Tree, level: &Level<'_>, indent: usize) -> Result<Vec<Written>> {
         match row(tree) {
-            Some(entries) => entries.iter().map(|entry| self.expression(entry, level, indent)).collect(),
+            Some(entries) => self.spread(&entries, level, indent),
             None => Ok(vec![self.expression(tree, level, indent)?]),
         }
     }
@@ -218,7 +218,13 @@ impl Writer<'_, '_> {
         let signature = resolve::operator_signature(&self.binder.cx(), symbol, &[value.ty, element]).ok_or_else(|| unknown(symbol))?;
         let value = self.taken_as(value, signature.args[0])?;
         let array = self.taken_as(array, signature.args[1].map(SqlType::array_of))?;
-        let text = format!("{} {symbol} {} ({})", self.operand(&value), if all { "ALL" } else { "ANY" }, array.text);
+        // Without a cast it would be a subquery of the elements.
+        let cast = if array.form == Form::Subquery && array.text.starts_with('(') {
+            format!("::{}", self.type_name(array.ty))
+        } else {
+            String::new()
+        };
+        let text = format!("{} {symbol} {} ({}{cast})", self.operand(&value), if all { "ALL" } else { "ANY" }, array.text);
         Ok(self.enclosed(text, Scalar::Bool, Form::AnyAll).of([&value, &array]))
     }
 

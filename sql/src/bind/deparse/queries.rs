@@ -2,19 +2,19 @@
 
 use common::types::SqlType;
 use sqlparser::ast::{
-    CteAsMaterialized, Distinct, Expr as Tree, GroupByExpr, LimitClause, LockType, NamedWindowExpr, NonBlock, OrderBy, Query, Select,
-    SelectItem, SelectItemQualifiedWildcardKind, SetExpr, SetOperator, SetQuantifier, Values, With,
+    CteAsMaterialized, Distinct, Expr as Tree, GroupByExpr, LimitClause, NamedWindowExpr, NonBlock, OrderBy, Query, Select, SelectItem,
+    SelectItemQualifiedWildcardKind, SetExpr, SetOperator, SetQuantifier, Values, With,
 };
 use types::quoting::quote_ident;
 
 use super::calls::direction_words;
 use super::operators::unknown;
+use super::rows::Output;
 use super::terms::QUERY_INDENT;
 use super::{Around, Form, LINE, Level, Naming, Writer, Written};
 use crate::bind::ctes::Ctes;
 use crate::bind::environment::{Collected, Environment};
 use crate::bind::expression::unnested;
-use crate::bind::from_clause::name_parts;
 use crate::bind::grouping::{nested_sets, without_distinct};
 use crate::bind::output_name;
 use crate::bind::query::{constant, order_expressions, with_clauses_behind};
@@ -28,12 +28,6 @@ struct Clauses<'q> {
     with: Option<&'q With>,
     order: Option<&'q OrderBy>,
     query: Option<&'q Query>,
-}
-
-/// An output column: what it is, and what a name in ORDER BY and GROUP BY means by it.
-struct Output {
-    value: Written,
-    name: String,
 }
 
 impl Writer<'_, '_> {
@@ -60,7 +54,7 @@ impl Writer<'_, '_> {
         let mut text = self.with(clauses.with, &around, &around.taken, base)?;
         text.push_str(&self.set_expression(&query.body, &around, naming, &types, base)?);
         if let Some(order) = clauses.order {
-            let place = |tree: &Tree| match (constant(tree), unnested(tree)) {
+            let place = |tree: &Tree| match (constant(unnested(tree)), unnested(tree)) {
                 (Some(number), _) if matches!(query.body.as_ref(), SetExpr::Values(_)) => Ok(format!("\"*VALUES*\".column{number}")),
                 (Some(number), _) => Ok(number),
                 (None, Tree::Identifier(ident)) => {
@@ -72,6 +66,11 @@ impl Writer<'_, '_> {
                         (at + 1).to_string()
                     })
                 }
+                (None, Tree::CompoundIdentifier(parts)) if matches!(query.body.as_ref(), SetExpr::Values(_)) => {
+                    Ok(format!("\"*VALUES*\".{}", parts.last().map(folded).unwrap_or_default()))
+                }
+                // Of VALUES alone, whose columns no rename reaches.
+                (None, other) if matches!(query.body.as_ref(), SetExpr::Values(_)) => Ok(other.to_string()),
                 _ => Err(unknown("ORDER BY")),
             };
             let item = |item: &sqlparser::ast::OrderByExpr| Ok(format!("{}{}", place(&item.expr)?, direction_words(item)?));
@@ -156,8 +155,9 @@ impl Writer<'_, '_> {
         let level = Level { env: &env, items: Vec::new(), outer: around.level, taken: around.taken.clone() };
         let mut rows = Vec::with_capacity(values.rows.len());
         for row in &values.rows {
-            let value = |(tree, ty): (&Tree, &SqlType)| Ok(self.taken_as(self.expression(tree, &level, base)?, Some(*ty))?.text);
-            rows.push(format!("({})", row.content.iter().zip(types).map(value).collect::<Result<Vec<_>>>()?.join(",")));
+            let value = |(value, ty): (Written, &SqlType)| Ok(self.taken_as(value, Some(*ty))?.text);
+            let values = self.spread(&row.content, &level, base)?.into_iter().zip(types).map(value);
+            rows.push(format!("({})", values.collect::<Result<Vec<_>>>()?.join(",")));
         }
         Ok(format!(" VALUES {}", rows.join(", ")))
     }
@@ -232,7 +232,7 @@ impl Writer<'_, '_> {
         }
         if let Some(query) = clauses.query {
             text.push_str(&self.limit(query, &level, base)?);
-            text.push_str(&locks(query, &level, &line)?);
+            text.push_str(&locks(query, &level, &line));
         }
         Ok(text)
     }
@@ -240,10 +240,7 @@ impl Writer<'_, '_> {
     /// The columns of a select list.
     fn outputs(&self, list: &[SelectItem], level: &Level<'_>, types: &[SqlType], base: usize) -> Result<Vec<Output>> {
         let scope = level.env.scope;
-        let column = |text: String, column: &crate::bind::scope::ScopeColumn| Output {
-            value: Written { has_columns: true, ..Written::new(text, column.value.ty, Form::Column) },
-            name: column.name.clone(),
-        };
+        let column = Output::column;
         let mut outputs: Vec<Output> = Vec::new();
         for item in list {
             match item {
@@ -254,12 +251,16 @@ impl Writer<'_, '_> {
                         outputs.extend(own.map(|(place, found)| column(level.at(at, place), found)));
                     }
                 }
-                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
-                    let wanted = name_parts(name)?.pop().unwrap_or_default();
-                    let at = scope.tables.iter().position(|table| table.name == wanted).ok_or_else(|| unknown(&wanted))?;
-                    let own = scope.tables[at].columns.iter().enumerate();
-                    outputs.extend(own.map(|(place, found)| column(level.at(at, place), found)));
+                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), options) => {
+                    // What a CYCLE or SEARCH clause leaves out.
+                    let excepted = options.opt_except.iter().flat_map(|e| std::iter::once(&e.first_element).chain(&e.additional_elements));
+                    let excepted: Vec<String> = excepted.map(folded).collect();
+                    outputs.extend(self.columns_of(name, level, base)?.into_iter().filter(|column| !excepted.contains(&column.name)));
                 }
+                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(row), _) => {
+                    outputs.extend(self.fields_of(row, level, base)?);
+                }
+                SelectItem::UnnamedExpr(tree) if let Some(columns) = self.expanded(unnested(tree), level, base)? => outputs.extend(columns),
                 SelectItem::UnnamedExpr(Tree::Identifier(ident)) if ident.value == NO_COLUMN => {}
                 SelectItem::UnnamedExpr(tree) | SelectItem::ExprWithAlias { expr: tree, .. } => {
                     let value = self.expression(tree, level, base)?;
@@ -267,7 +268,10 @@ impl Writer<'_, '_> {
                         Some(ty) => self.decided(value, *ty)?,
                         None => self.settled(value)?,
                     };
-                    let name = if let SelectItem::ExprWithAlias { alias, .. } = item { folded(alias) } else { output_name::of(tree) };
+                    let name = match item {
+                        SelectItem::ExprWithAlias { alias, .. } => folded(alias),
+                        _ => output_name::of(tree),
+                    };
                     outputs.push(Output { value, name });
                 }
                 other => return Err(unknown(&other.to_string())),
@@ -278,7 +282,7 @@ impl Writer<'_, '_> {
 
     /// An item of ORDER BY or DISTINCT ON: an output column by number or name, or an expression.
     fn sorted_by(&self, tree: &Tree, outputs: &[Output], level: &Level<'_>, base: usize) -> Result<String> {
-        let by_number = constant(tree).and_then(|number| outputs.get(number.parse::<usize>().ok()?.checked_sub(1)?));
+        let by_number = constant(unnested(tree)).and_then(|number| outputs.get(number.parse::<usize>().ok()?.checked_sub(1)?));
         let by_name = || match unnested(tree) {
             Tree::Identifier(ident) => outputs.iter().find(|output| output.name == folded(ident)),
             _ => None,
@@ -312,6 +316,7 @@ impl Writer<'_, '_> {
             Tree::Cube(parts) => format!("CUBE({})", sets(parts, false)?),
             Tree::GroupingSets(parts) => format!("GROUPING SETS ({})", sets(parts, true)?),
             Tree::Tuple(parts) if parts.is_empty() => "()".to_owned(),
+            Tree::Tuple(parts) => all(parts)?,
             tree => one(tree)?,
         })
     }
@@ -382,24 +387,26 @@ fn shown_columns(outputs: &[Output], naming: &Naming<'_>, base: usize) -> String
 }
 
 /// FOR UPDATE and its relatives, each with its tables.
-fn locks(query: &Query, level: &Level<'_>, line: &str) -> Result<String> {
+fn locks(query: &Query, level: &Level<'_>, line: &str) -> String {
     let mut text = String::new();
-    for lock in &query.locks {
-        let strength = match lock.lock_type {
-            LockType::Update => "UPDATE",
-            LockType::Share => "SHARE",
-        };
+    for lock in query.locks.iter().map(crate::row_lock_syntax::read) {
+        let strength = lock.strength.clause();
         let policy = match lock.nonblock {
             Some(NonBlock::Nowait) => " NOWAIT",
             Some(NonBlock::SkipLocked) => " SKIP LOCKED",
             None => "",
         };
-        let named = lock.of.as_ref().map(name_parts).transpose()?.and_then(|mut parts| parts.pop());
-        for (item, table) in level.items.iter().zip(&level.env.scope.tables) {
-            if named.as_ref().is_none_or(|name| *name == table.name) {
+        let tables = &level.env.scope.tables;
+        // OF cannot name functions, joins and WITH queries.
+        if lock.tables.is_empty() && (tables.is_empty() || tables.iter().any(|table| table.schema.is_none())) {
+            text.push_str(&format!("{line} FOR {strength}{policy}"));
+            continue;
+        }
+        for (item, table) in level.items.iter().zip(tables) {
+            if lock.tables.is_empty() || lock.tables.iter().any(|name| folded(name) == table.name) {
                 text.push_str(&format!("{line} FOR {strength} OF {}{policy}", quote_ident(&item.name)));
             }
         }
     }
-    Ok(text)
+    text
 }

@@ -8,7 +8,7 @@ use types::quoting::quote_ident;
 use super::operators::{symbol, texts};
 use super::{Around, BY_ITSELF, Form, Level, Naming, Writer, Written};
 use crate::bind::expression::{is_bare_function, unnested};
-use crate::bind::scope::folded;
+use crate::bind::scope::{ScopeTable, folded};
 use crate::bind::type_name::{NamedType, named_type};
 use crate::error::{BindError, Result};
 
@@ -19,8 +19,17 @@ const CASE_INDENT: usize = 4;
 impl Writer<'_, '_> {
     /// An expression. `indent`: where a line begins that it needs.
     pub(super) fn expression(&self, tree: &Tree, level: &Level<'_>, indent: usize) -> Result<Written> {
+        self.by_rule(tree, level, indent).or_else(|error| match tree {
+            // Their parts are not all operands.
+            Tree::Identifier(_) | Tree::CompoundIdentifier(_) | Tree::CompoundFieldAccess { .. } | Tree::Nested(_) => Err(error),
+            _ => self.verbatim(tree, level, indent),
+        })
+    }
+
+    fn by_rule(&self, tree: &Tree, level: &Level<'_>, indent: usize) -> Result<Written> {
         let part = |tree: &Tree| self.expression(tree, level, indent);
         match tree {
+            Tree::QualifiedWildcard(name, _) => self.row_of(name, level, indent),
             Tree::Value(value) => self.value(&value.value, tree, level),
             Tree::TypedString(_) | Tree::Interval(_) => {
                 let bound = self.binder.expression(tree, level.env)?;
@@ -55,15 +64,11 @@ impl Writer<'_, '_> {
                 Ok(if *negated { self.not(found) } else { found })
             }
             Tree::Array(array) => self.array(&array.elem, None, level, indent),
-            Tree::Tuple(entries) => {
-                let entries = entries.iter().map(|entry| self.settled(part(entry)?)).collect::<Result<Vec<_>>>()?;
-                Ok(Written::new(format!("ROW({})", texts(&entries)), Scalar::Record, Form::Plain).of(&entries))
-            }
+            Tree::Tuple(entries) => self.row_constructor(entries, level, indent),
             Tree::CompoundFieldAccess { root, access_chain } => self.access(root, access_chain, tree, level, indent),
             Tree::Collate { expr, collation } => {
-                let collation = crate::bind::collation::named_collation(collation, &self.binder.settings)?;
                 let value = self.settled(part(expr)?)?;
-                let text = format!("{} COLLATE {}", self.operand(&value), quote_ident(&collation.definition().name));
+                let text = format!("{} COLLATE {}", self.operand(&value), self.collation_name(collation)?);
                 Ok(self.enclosed(text, value.ty, Form::Operator).of([&value]))
             }
             _ => self.predicate(tree, level, indent),
@@ -161,9 +166,10 @@ impl Writer<'_, '_> {
         };
         let (Some(last), before) = (parts.last(), &parts[..parts.len().saturating_sub(1)]) else { return Err(unwritten(tree)) };
         let (table, name) = (before.last().map(folded), folded(last));
+        let schema = before.iter().rev().nth(1).map(folded);
         let mut around = Some(level);
         while let Some(inside) = around {
-            if let Some(text) = inside.column(table.as_deref(), &name) {
+            if let Some(text) = inside.column(schema.as_deref(), table.as_deref(), &name) {
                 return Ok(Written { has_columns: true, ..Written::new(text, bound.ty, Form::Column) });
             }
             if table.is_none()
@@ -181,17 +187,14 @@ impl Writer<'_, '_> {
         }
     }
 
-    fn whole_row(&self, level: &Level<'_>, at: usize, ty: SqlType) -> Written {
-        let name = quote_ident(&level.items[at].name);
-        let text = if ty.scalar.is_row() { format!("{name}.*::{}", self.type_name(ty)) } else { format!("{name}.{name}") };
-        Written { has_columns: true, ..Written::new(text, ty, Form::Plain) }
-    }
-
     /// What an operator or a function makes of an argument.
     pub(super) fn taken_as(&self, value: Written, ty: Option<SqlType>) -> Result<Written> {
-        let Some(ty) = ty else { return Ok(value) };
+        let Some(ty) = ty.filter(|_| self.shows_casts) else { return Ok(value) };
         if value.open.is_some() {
             return self.decided(value, ty);
+        }
+        if value.entries.is_some() && ty.row_definition().is_some() {
+            return self.row_as(value, ty, &self.type_name(ty));
         }
         let is_same = value.ty.without_typmod() == ty.without_typmod() || ty == Scalar::Record.into();
         Ok(if is_same { value } else { self.cast_text(&value, &self.type_name(ty.without_typmod()), ty) })
@@ -206,16 +209,23 @@ impl Writer<'_, '_> {
             None => self.type_name(named.ty),
         };
         if value.open.is_some() {
-            let decided = self.decided(value, named.ty)?;
+            let decided = self.typed(value, named.ty)?;
             return Ok(if named.domain.is_some() { self.cast_text(&decided, &name, named.ty) } else { decided });
         }
-        if value.ty == named.ty && named.domain.is_none() {
+        if value.ty == named.ty && value.ty.alias == named.ty.alias && named.domain.is_none() && self.shows_casts {
             return Ok(value);
         }
-        if value.text.starts_with("ROW(") && named.ty.scalar.is_row() {
-            return Ok(Written { text: format!("{}::{name}", value.text), ty: named.ty, ..value });
+        if value.entries.is_some() && named.ty.row_definition().is_some() {
+            return self.row_as(value, named.ty, &name);
         }
         Ok(self.cast_text(&value, &name, named.ty))
+    }
+
+    /// `ROW(…)::name`; that of an anonymous type needs no cast.
+    fn row_as(&self, row: Written, ty: SqlType, name: &str) -> Result<Written> {
+        let row = self.typed(row, ty)?;
+        let is_anonymous = ty.row_definition().is_some_and(|row| row.is_anonymous());
+        Ok(Written { text: if is_anonymous { row.text.clone() } else { format!("{}::{name}", row.text) }, ty, entries: None, ..row })
     }
 
     fn cast_text(&self, value: &Written, name: &str, ty: SqlType) -> Written {
@@ -269,7 +279,7 @@ impl Writer<'_, '_> {
         }
         let otherwise = match otherwise.and(results.last()) {
             Some(result) => result.text.clone(),
-            None => format!("NULL::{}", self.type_name(ty)),
+            None => format!("NULL::{}", self.type_name(ty.without_typmod())),
         };
         text.push_str(&format!("{when_start}ELSE {otherwise}{start}END"));
         Ok(Written::new(text, ty, Form::Plain).of(parts.iter().chain(&results)))
@@ -289,8 +299,11 @@ impl Writer<'_, '_> {
         };
         let ty = common.ok_or_else(|| super::operators::unknown("ARRAY"))?;
         let written = written.into_iter().map(|element| self.taken_as(element, Some(ty))).collect::<Result<Vec<_>>>()?;
-        let array = if ty.is_array { ty } else { SqlType::array_of(ty) };
-        let text = if written.is_empty() { format!("ARRAY[]::{array}") } else { format!("ARRAY[{}]", texts(&written)) };
+        let array = cast.unwrap_or(if ty.is_array { ty } else { SqlType::array_of(ty) });
+        let mut text = format!("ARRAY[{}]", texts(&written));
+        if written.is_empty() || cast.is_some() && (!self.shows_casts || array.typmod >= 0 || array.is_domain_over_arrays()) {
+            text.push_str(&format!("::{}", self.type_name(array)));
+        }
         Ok(Written::new(text, array, Form::Plain).of(&written))
     }
 
@@ -341,19 +354,23 @@ impl Writer<'_, '_> {
 
 impl Level<'_> {
     /// The column of a name as it is written; `None` when there is none in this query.
-    fn column(&self, table: Option<&str>, name: &str) -> Option<String> {
+    fn column(&self, schema: Option<&str>, table: Option<&str>, name: &str) -> Option<String> {
         let scope = self.env.scope;
         if table.is_none()
             && let Some(merged) = scope.tables.iter().flat_map(|item| &item.joined).find(|column| column.name == name)
         {
             return Some(self.merged(merged));
         }
-        let tables = scope.tables.iter().enumerate();
-        let (item, place) = tables.filter(|(_, t)| table.is_none_or(|table| t.name == table)).find_map(|(at, t)| {
-            let is_it = |column: &crate::bind::scope::ScopeColumn| column.name == name && (table.is_some() || !column.merged);
-            Some((at, t.columns.iter().position(is_it)?))
-        })?;
-        Some(self.at(item, place))
+        let is_named = |t: &ScopeTable| table.is_none_or(|table| t.name == table) && (schema.is_none() || t.schema.as_deref() == schema);
+        let mut tables = scope.tables.iter().enumerate().filter(|(_, t)| is_named(t));
+        let own = tables.clone().find_map(|(at, t)| {
+            let place = t.columns.iter().position(|column| column.name == name && (table.is_some() || !column.merged))?;
+            Some(self.at(at, place))
+        });
+        own.or_else(|| {
+            let (at, _) = tables.find(|(_, t)| t.system.iter().any(|column| column.name == name))?;
+            Some(format!("{}.{name}", quote_ident(&self.items[at].name)))
+        })
     }
 
     /// A column of a join with USING: that of the side that it comes from, or one of the join's own.
