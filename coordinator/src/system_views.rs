@@ -113,7 +113,7 @@ pub fn name_of(state: &CatalogState, oid: Oid) -> Option<(String, String)> {
     if let Some(relation) = definitions::by_oid(oid) {
         return Some((relation.schema.name.to_owned(), relation.name.to_owned()));
     }
-    let key = objects::keys(state).find(|key| key.oid == oid)?;
+    let key = objects::key(state, oid)?;
     Some((state.schema(key.schema)?.name.clone(), key.name.to_owned()))
 }
 
@@ -137,5 +137,5 @@ pub fn oid_of(state: &CatalogState, schema: &str, name: &str) -> Option<Oid> {
         return Some(row_type_oids(composite.oid).0);
     }
     let schema = state.schema_named(schema)?.oid;
-    objects::keys(state).find(|key| key.schema == schema && key.name == name).map(|key| key.oid)
+    state.tables_with_constraint(schema, name).flat_map(|table| objects::keys_of(table)).find(|key| key.name == name).map(|key| key.oid)
 }

@@ -16,6 +16,7 @@ use query::read_log::ReadLog;
 use rpc::worker_api::{LockWait, ReadAt, Reading};
 
 use crate::coordinator::Coordinator;
+use crate::execute::transaction_control::exported_snapshots::Exporter;
 use crate::foreign_keys::deferred::{Deferred, DeferredMark};
 use crate::foreign_keys::{CompiledKey, Task};
 use crate::isolation::{Isolation, Modes, NewModes, concurrent_change};
@@ -47,6 +48,16 @@ struct Block {
 }
 
 impl Block {
+    fn read_at(&mut self, snapshot: Arc<Snapshot>) {
+        self.snapshot = Some(snapshot);
+        self.reads = (self.modes.isolation == Isolation::Serializable).then(Arc::default);
+        // LOCK TABLE has begun the work before the snapshot.
+        let reads = self.serializable_reads();
+        if let Some(transaction) = &mut self.transaction {
+            transaction.validate(reads);
+        }
+    }
+
     fn serializable_reads(&self) -> Option<SerializableReads> {
         let (snapshot, log) = (self.snapshot.as_ref()?.at(), Arc::clone(self.reads.as_ref()?));
         Some(SerializableReads { snapshot, log })
@@ -103,6 +114,16 @@ impl TransactionBlock {
     /// When the block began.
     pub fn began_micros(&self) -> Option<i64> {
         self.0.as_ref().map(|block| block.began_micros)
+    }
+
+    /// What `pg_export_snapshot` needs of the block; `None` outside of one.
+    pub fn exporter(&self) -> Option<Exporter> {
+        let block = self.0.as_ref()?;
+        Some(Exporter {
+            snapshot: block.snapshot.as_ref().map(|snapshot| snapshot.at()),
+            modes: block.modes,
+            is_nested: !block.savepoints.is_empty(),
+        })
     }
 
     /// The modes of the block.
@@ -237,15 +258,22 @@ impl TransactionBlock {
         let Some(block) = self.0.as_mut().filter(|block| !block.failed) else { return Ok(()) };
         block.has_queried = true;
         if block.snapshot.is_none() && block.modes.isolation.keeps_snapshot() {
-            block.snapshot = Some(coordinator.snapshots.keep(coordinator.timestamp().await?));
-            block.reads = (block.modes.isolation == Isolation::Serializable).then(Arc::default);
-            // LOCK TABLE has begun the work before the snapshot.
-            let reads = block.serializable_reads();
-            if let Some(transaction) = &mut block.transaction {
-                transaction.validate(reads);
-            }
+            block.read_at(coordinator.snapshots.keep(coordinator.timestamp().await?));
         }
         Ok(())
+    }
+
+    /// Whether the block has neither run a query nor set a savepoint, so that it can still import a snapshot.
+    pub fn is_fresh(&self) -> bool {
+        self.0.as_ref().is_none_or(|block| !block.has_queried && block.savepoints.is_empty())
+    }
+
+    /// SET TRANSACTION SNAPSHOT.
+    pub fn import_snapshot(&mut self, snapshot: Arc<Snapshot>) {
+        if let Some(block) = &mut self.0 {
+            block.has_queried = true;
+            block.read_at(snapshot);
+        }
     }
 
     /// Ends the block, with its work: answers when it committed, and `None` when it wrote nothing or had failed.

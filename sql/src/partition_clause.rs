@@ -8,14 +8,16 @@
 //! Without a number of partitions or values to split at, this is PostgreSQL's clause too, which may say LIST: such a table can have partitions that are
 //! tables.
 //!
-//! Both may be followed by `WITH (partitions = 16, colocate_with = 'orders', …)`, which stays with the statement.
+//! Both may be followed by `WITH (partitions = 16, colocate_with = 'orders', …)`, which stays with the statement. The storage parameters `partition_by`
+//! and `split_at` say the same as the clause, and are parsed here too.
 
 use common::error::Report;
+use common::ids::REFERENCE;
 use common::sqlstate::SqlState;
 use sqlparser::ast::{Expr, Spanned};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
-use sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
 use crate::dialect::PartitaDialect;
 use crate::parse::{is_keyword, near, position_of, syntax_error};
@@ -73,6 +75,43 @@ pub(crate) fn take(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Opti
     }
     tokens.drain(start..end);
     Ok(Some(PartitionClause { method, columns, splits }))
+}
+
+/// The value of the parameter `partition_by`: `hash (a, b)` or `range (a)`. The columns may be left out.
+pub fn parse_key(text: &str) -> Result<PartitionClause, Report> {
+    parse_all(text, |cursor| {
+        let method = match cursor.next_word()?.as_str() {
+            "HASH" => Method::Hash,
+            "RANGE" => Method::Range,
+            _ => return Err(cursor.error_before()),
+        };
+        let columns = if cursor.peek().is_some() { columns(cursor)? } else { Vec::new() };
+        Ok(PartitionClause { method, columns, splits: Vec::new() })
+    })
+}
+
+/// The value of the parameter `key_columns`: `a, b`.
+pub fn parse_columns(text: &str) -> Result<Vec<String>, Report> {
+    parse_all(&format!("({text})"), columns)
+}
+
+/// The value of the parameter `split_at`: `(1, 'a'), (5)`.
+pub fn parse_splits(text: &str) -> Result<Vec<Vec<SplitValue>>, Report> {
+    let mut splits = parse_all(&format!("SPLIT AT VALUES ({text})"), splits)?;
+    // The positions are not those of the statement.
+    splits.iter_mut().flatten().for_each(|value| value.position = None);
+    Ok(splits)
+}
+
+fn parse_all<T>(text: &str, parse: impl FnOnce(&mut Cursor<'_>) -> Result<T, Report>) -> Result<T, Report> {
+    let tokens = Tokenizer::new(&PartitaDialect::default(), text).tokenize_with_location().map_err(|e| syntax_error(e.into(), text))?;
+    // A control character in a name could be a reference by oid, which only stored definitions may have.
+    if let Some(token) = tokens.iter().find(|token| matches!(&token.token, Token::Word(word) if word.value.contains(REFERENCE))) {
+        return Err(near(token, text));
+    }
+    let mut cursor = Cursor { tokens: &tokens, at: 0, source: text };
+    let parsed = parse(&mut cursor)?;
+    cursor.peek().map_or(Ok(parsed), |rest| Err(near(rest, text)))
 }
 
 fn keyword(token: &TokenWithSpan) -> Option<Keyword> {
@@ -134,6 +173,9 @@ fn splits(cursor: &mut Cursor<'_>) -> Result<Vec<Vec<SplitValue>>, Report> {
     let dialect = PartitaDialect::default();
     let mut parser = Parser::new(&dialect).with_tokens_with_locations(tokens);
     let lists = parser.parse_comma_separated(Parser::parse_expr).map_err(|e| syntax_error(e, cursor.source))?;
+    if parser.peek_token_ref().token != Token::EOF {
+        return Err(near(&parser.peek_token(), cursor.source));
+    }
     let placed = |value: Expr| SplitValue { position: position_of(value.span().start, cursor.source), value };
     let values = |list| match list {
         Expr::Tuple(values) => values.into_iter().map(placed).collect(),

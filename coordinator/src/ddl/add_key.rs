@@ -1,4 +1,6 @@
 //! ADD PRIMARY KEY and ADD UNIQUE.
+//!
+//! A table that gets its primary key later, as in a restore, ends up stored like one that was created with it: the key takes the place of the hidden row id.
 
 use catalog::changes::Change;
 use catalog::objects::{Enforcement, IndexState, PartitionMethod, Partitioning, Table, UniqueConstraint};
@@ -8,12 +10,14 @@ use common::sqlstate::SqlState;
 use sqlparser::ast::AlterColumnOperation;
 
 use super::create_index::{build, refuse_duplicates, with_next_epochs};
-use super::definer::{Definer, NewTable, PartitionWish, attnums, key_schema};
+use super::definer::{Definer, NewTable, attnums, key_schema, sorted};
 use super::definition::UniqueDraft;
+use super::storage_parameters::{IndexShape, OF_INDEXES, index_partitions_max, index_placement};
 use super::swap::{Rewrite, rewrite};
 use super::{ATTEMPTS_MAX, Ids, Surroundings, alter_column, foreign_key, partitions, propose, too_many_attempts};
 use crate::session::Session;
 
+/// Adds a primary key or a unique constraint to one table.
 pub(super) async fn add_unique(session: &mut Session, table: Oid, unique: UniqueDraft) -> Result<(), Report> {
     let around = Surroundings::of(session);
     let found = around.state.table(table).ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
@@ -23,28 +27,48 @@ pub(super) async fn add_unique(session: &mut Session, table: Oid, unique: Unique
             let message = format!("multiple primary keys for table \"{}\" are not allowed", found.name);
             return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
-        if unique.timing.is_none() {
-            return add_key(session, table, unique).await;
-        }
-        // Rows cannot be kept by a key that may be there twice for a while.
-        for column in &unique.columns {
-            alter_column::alter(session, table, column, &AlterColumnOperation::SetNotNull).await?;
-        }
+        return add_primary_key(session, &found, unique).await;
     }
+    add_indexed(session, table, &unique).await
+}
+
+async fn add_primary_key(session: &mut Session, table: &Table, draft: UniqueDraft) -> Result<(), Report> {
+    let wanted = attnums(&table.columns, &draft.columns, true)?;
+    let is_whole_key = sorted(&keyed_by(table, &wanted)?.partitioning.key_columns) == sorted(&wanted);
+    // Rows cannot be stored by a key that may occur twice for a while.
+    let replaces_row_id = draft.timing.is_none();
+    if replaces_row_id && is_whole_key {
+        refuse_parameters(table, &draft)?;
+        let oid = Ids::take(session, 1).await?.oid()?;
+        let name = draft.name.unwrap_or_else(|| foreign_key::made_name(&table.name, "", "pkey"));
+        let key = UniqueConstraint { oid, name, is_primary: true, columns: wanted.clone(), enforced_by: Enforcement::TableKey };
+        return replace_row_id(session, table.oid, &wanted, Some(key)).await;
+    }
+    // The table's key has partition columns besides, so an index enforces the constraint.
+    for column in &draft.columns {
+        alter_column::alter(session, table.oid, column, &AlterColumnOperation::SetNotNull).await?;
+    }
+    add_indexed(session, table.oid, &draft).await?;
+    if replaces_row_id { replace_row_id(session, table.oid, &wanted, None).await } else { Ok(()) }
+}
+
+/// A primary key that is the table's own key has no index that could be placed.
+fn refuse_parameters(table: &Table, draft: &UniqueDraft) -> Result<(), Report> {
+    if let Some((name, _)) = draft.parameters.iter().find(|(name, _)| OF_INDEXES.contains(&name.as_str())) {
+        let message = format!("option \"{name}\" is not for the key that table \"{}\" is stored by", table.name);
+        return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
+    index_placement(table, IndexShape { columns: &[], unique: false, has_entries: true }, None, &draft.parameters).map(|_| ())
+}
+
+/// A constraint that an index enforces.
+async fn add_indexed(session: &mut Session, table: Oid, unique: &UniqueDraft) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
         let around = Surroundings::of(session);
         let Some(found) = around.state.table(table) else { return Err(too_many_attempts()) };
-        let partitions = around.state.partition_map(found.storage).map_or(1, |m| m.partitions.len());
+        let partitions = index_partitions_max(&around.state, &found, None, &unique.parameters)?;
         let mut ids = Ids::take(session, 8 + partitions).await?;
-        let mut definer = Definer {
-            state: &around.state,
-            settings: &around.settings,
-            schema: found.schema,
-            name: &found.name,
-            ids: &mut ids,
-            wish: PartitionWish::default(),
-            taken: Vec::new(),
-        };
+        let mut definer = Definer::of(&around, &found, &mut ids);
         let mut new = NewTable { table: Table::clone(&found), indexes: Vec::new(), maps: Vec::new(), sequences: Vec::new() };
         definer.unique(&mut new, unique.clone(), IndexState::Building)?;
         let Some(index) = new.indexes.pop() else { return Err(Report::unsupported("this unique constraint on a table with rows")) };
@@ -62,35 +86,34 @@ pub(super) async fn add_unique(session: &mut Session, table: Oid, unique: Unique
     Err(too_many_attempts())
 }
 
-/// ADD PRIMARY KEY to a table without one: the key takes the place of the hidden row id.
-async fn add_key(session: &mut Session, oid: Oid, draft: UniqueDraft) -> Result<(), Report> {
-    let constraint = Ids::take(session, 1).await?.oid()?;
+/// Rewrites the table with these columns in its key in place of the row id.
+async fn replace_row_id(session: &mut Session, oid: Oid, wanted: &[i16], key: Option<UniqueConstraint>) -> Result<(), Report> {
     rewrite(session, oid, |_, old| {
-        let mut table = old.clone();
-        let wanted = attnums(&table.columns, &draft.columns, true)?;
-        let row_id = table.columns.iter().find(|c| c.hidden && !c.dropped).map(|c| c.attnum);
-        let is_cut_by_row_id = row_id.is_some_and(|id| table.partitioning.columns == [id]);
-        let columns = if is_cut_by_row_id { wanted.clone() } else { table.partitioning.columns.clone() };
-        if !columns.iter().all(|c| wanted.contains(c)) {
-            return Err(Report::unsupported("a primary key that lacks a column by which its table is cut, on a table with rows"));
-        }
-        for column in &mut table.columns {
-            column.not_null |= wanted.contains(&column.attnum);
-            if column.hidden {
-                column.dropped = true;
-                column.not_null = false;
-            }
-        }
-        let mut key_columns = columns.clone();
-        key_columns.extend(wanted.iter().copied().filter(|a| !columns.contains(a)));
-        let hashed = if table.partitioning.method == PartitionMethod::Hash { columns.len() } else { 0 };
-        let key = key_schema(&table.columns, &key_columns, hashed, table.partitioning.key.hash_buckets)?;
-        table.partitioning = Partitioning { columns, key_columns, key, ..table.partitioning.clone() };
-        let name = draft.name.clone().unwrap_or_else(|| foreign_key::made_name(&table.name, "", "pkey"));
-        let unique = UniqueConstraint { oid: constraint, name, is_primary: true, columns: wanted, enforced_by: Enforcement::TableKey };
-        table.uniques.push(unique);
+        let mut table = keyed_by(old, wanted)?;
+        table.uniques.extend(key);
         Ok(Rewrite { table, values: Vec::new(), fresh: Vec::new(), dropped: Vec::new(), more: Vec::new(), source: None })
     })
     .await
     .map(|_| ())
+}
+
+/// The table with these columns in its key in place of the row id. The columns before the row id stay, and with them the meaning of the split points.
+fn keyed_by(old: &Table, wanted: &[i16]) -> Result<Table, Report> {
+    let mut table = old.clone();
+    let mut key_columns = old.partitioning.key_columns.clone();
+    key_columns.retain(|attnum| old.column(*attnum).is_some_and(|column| !column.hidden));
+    let columns = if key_columns.is_empty() { wanted.to_vec() } else { old.partitioning.columns.clone() };
+    let more: Vec<i16> = wanted.iter().copied().filter(|attnum| !key_columns.contains(attnum)).collect();
+    key_columns.extend(more);
+    for column in &mut table.columns {
+        column.not_null |= wanted.contains(&column.attnum);
+        if column.hidden {
+            column.dropped = true;
+            column.not_null = false;
+        }
+    }
+    let hashed = if old.partitioning.method == PartitionMethod::Hash { columns.len() } else { 0 };
+    let key = key_schema(&table.columns, &key_columns, hashed, old.partitioning.key.hash_buckets)?;
+    table.partitioning = Partitioning { columns, key_columns, key, ..old.partitioning.clone() };
+    Ok(table)
 }

@@ -24,9 +24,9 @@ use super::definer::{Definer, IndexDraft};
 use super::definition::names;
 use super::index_expression;
 use super::own_rows::{self, Pieces};
+use super::storage_parameters::{self, IndexShape};
 use super::{
-    ATTEMPTS_MAX, Ids, Surroundings, claims, cuts, end_alone, folded, locked_in, missing_relation, partition_indexes, propose,
-    too_many_attempts,
+    ATTEMPTS_MAX, Ids, Surroundings, claims, end_alone, folded, locked_in, missing_relation, partition_indexes, propose, too_many_attempts,
 };
 use crate::execute::lock_rows::lock_rows;
 use crate::operator_classes;
@@ -108,8 +108,8 @@ async fn execute_locking(
         if is_moved || given.as_ref().is_some_and(|name| session.state().relation_named(&schema_name, name).is_some()) {
             continue;
         }
-        let partitions = around.state.partition_map(table.storage).map_or(1, |m| m.partitions.len());
-        let mut ids = Ids::take(session, 4 + partitions.max(wanted_partitions(create)?.unwrap_or(0) as usize)).await?;
+        let partitions = storage_parameters::index_partitions_max(&around.state, &table, clause, &options(create))?;
+        let mut ids = Ids::take(session, 4 + partitions).await?;
         let (index, map) = define(create, clause, &around, &table, given, &mut ids)?;
         if index.unique {
             super::partitions::refuse_unique_index(&table, &index.columns)?;
@@ -128,11 +128,7 @@ async fn execute_locking(
     Err(too_many_attempts())
 }
 
-fn wanted_partitions(create: &CreateIndex) -> Result<Option<u32>, Report> {
-    option(create, "partitions").map(|text| cuts::partitions(&text)).transpose()
-}
-
-/// An option of `WITH (name = value, …)`.
+/// The options of `WITH (name = value, …)`.
 fn options(create: &CreateIndex) -> Vec<(String, String)> {
     let pair = |expr: &Expr| match expr {
         Expr::BinaryOp { left, right, .. } => Some((left.to_string().to_lowercase(), super::create_table::option_value(right))),
@@ -140,10 +136,6 @@ fn options(create: &CreateIndex) -> Vec<(String, String)> {
         _ => None,
     };
     create.with.iter().filter_map(pair).collect()
-}
-
-fn option(create: &CreateIndex, name: &str) -> Option<String> {
-    options(create).into_iter().find(|(n, _)| n == name).map(|(_, value)| value)
 }
 
 fn define(
@@ -173,39 +165,8 @@ fn define(
     }
     let predicate = create.predicate.as_ref().map(|tree| index_expression::predicate(tree, table, &around.settings)).transpose()?;
     let include: Result<Vec<i16>, Report> = names(&create.include).iter().map(|name| column_of(table, name)).collect();
-    let contains_partition_columns = table.partitioning.columns.iter().all(|a| columns.iter().any(|c| c.attnum == *a));
-    let local = match option(create, "scope").as_deref() {
-        _ if !has_entries => true,
-        Some("global") => false,
-        Some("local") if create.unique && !contains_partition_columns => {
-            return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, "a local unique index must contain the table's partition columns")
-                .with_hint("Use scope = global."));
-        }
-        Some("local") => true,
-        Some(other) => return Err(cuts::invalid_choice("scope", other, ["local", "global"])),
-        None => clause.is_none() && (!create.unique || contains_partition_columns),
-    };
-    let maintenance = match option(create, "maintenance").as_deref() {
-        Some("async") if create.unique => {
-            return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, "a unique index is maintained synchronously"));
-        }
-        Some("async") if local => {
-            return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, "a local index is maintained synchronously")
-                .with_hint("Use scope = global."));
-        }
-        Some("async") => Maintenance::Async,
-        Some("sync") | None => Maintenance::Sync,
-        Some(other) => return Err(cuts::invalid_choice("maintenance", other, ["sync", "async"])),
-    };
-    if local && wanted_partitions(create)?.is_some() {
-        return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, "a local index has the partitions of its table")
-            .with_hint("Use scope = global for an index with partitions of its own."));
-    }
-    for (name, _) in options(create) {
-        if !matches!(name.as_str(), "scope" | "maintenance" | "partitions" | "fillfactor" | "deduplicate_items") {
-            return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("unrecognized parameter \"{name}\"")));
-        }
-    }
+    let shape = IndexShape { columns: &columns, unique: create.unique, has_entries };
+    let placement = storage_parameters::index_placement(table, shape, clause, &options(create))?;
     let mut definer = Definer::of(around, table, ids);
     let name = definer.constraint_name(given, &shown.iter().map(String::as_str).collect::<Vec<_>>(), "idx");
     let draft = IndexDraft {
@@ -213,10 +174,10 @@ fn define(
         columns,
         include: include?,
         unique: create.unique,
-        local,
-        maintenance,
-        partitions: wanted_partitions(create)?,
-        clause,
+        local: placement.local,
+        maintenance: placement.maintenance,
+        partitions: placement.partitions,
+        clause: placement.clause.as_ref(),
         state: if has_entries { IndexState::Building } else { IndexState::Ready },
         options: options(create),
         predicate,
@@ -313,7 +274,11 @@ async fn own_entries(session: &mut Session, version: CatalogVersion, oid: Oid) -
         // Its feed begins when the transaction has committed; until it is complete, the table is read instead.
         IndexScope::Global { maintenance: Maintenance::Async, .. } => Ok(()),
         IndexScope::Global { maintenance: Maintenance::Sync, .. } => own_rows::write_entries(session, &state, &table, &index).await,
-        _ if is_written => own_rows::write_again(session, &state, &table, &index).await,
+        _ if is_written => {
+            own_rows::write_again(session, &state, &table, &index).await?;
+            // Rewriting goes piece by piece, and misses a duplicate in another piece.
+            if index.unique { refuse_duplicates(session, oid).await } else { Ok(()) }
+        }
         _ => entries(session, version, oid).await,
     }
 }
@@ -323,7 +288,10 @@ async fn set_ready(session: &Session, oid: Oid) -> Result<(), Report> {
         let state = session.state();
         let Some(index) = state.index(oid) else { return Err(Report::internal("the index has gone while it was built")) };
         let ready = Index { state: IndexState::Ready, ..Index::clone(&index) };
-        if propose(session, state.version(), &[Change::AlterIndex(ready)]).await?.is_some() {
+        let table = state.table(index.table).ok_or_else(|| Report::internal("the table of the new index has gone"))?;
+        // Older snapshots must not read through the index.
+        let changes = [Change::AlterIndex(ready), Change::PutPartitionMap(with_next_epochs(&state, &table)?)];
+        if propose(session, state.version(), &changes).await?.is_some() {
             return Ok(());
         }
     }

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use catalog::changes::Change;
-use catalog::objects::{Column, Inheritance, Materialized, PartitionPolicy, Table};
+use catalog::objects::{Column, Inheritance, Materialized, Table};
 use catalog::partitions::PartitionBound;
-use catalog::state::CatalogState;
 use catalog::temporary::OnCommit;
 use common::error::Report;
 use common::ids::Oid;
@@ -13,12 +12,13 @@ use common::sqlstate::SqlState;
 use sql::bound::BoundStatement;
 use sql::partition_clause::{Method, PartitionClause};
 use sql::table_syntax::{LIKE_COLUMN, TYPE_COLUMN, like_of};
-use sqlparser::ast::{CreateTable, CreateTableOptions, Expr, Ident, ObjectName, Query, SqlOption, Statement, Value};
+use sqlparser::ast::{CreateTable, CreateTableOptions, Expr, ObjectName, Query, SqlOption, Statement};
 
-use super::definer::{Definer, NewTable, PartitionWish};
+use super::definer::{Definer, NewTable};
 use super::definition::TableDraft;
 use super::{
-    ATTEMPTS_MAX, Ids, Surroundings, cuts, executed_query, inherits, missing_relation, partitions, propose, rename, too_many_attempts,
+    ATTEMPTS_MAX, Ids, Surroundings, executed_query, inherits, missing_relation, partitions, propose, rename, storage_parameters,
+    too_many_attempts,
 };
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
@@ -64,8 +64,12 @@ async fn define(
 ) -> Result<Option<Oid>, Report> {
     let temporary = super::temporary::prepare_place(session, &create.name, create.temporary).await?;
     let on_commit = on_commit(create, temporary)?;
-    let declared = clause;
-    let clause = clause.filter(|clause| clause.method != Method::List);
+    let options = match &materialized {
+        Some((_, options)) => options.clone(),
+        None => parameters(&create.table_options)?,
+    };
+    let declared = storage_parameters::clause(clause, &options)?;
+    let clause = declared.as_ref().filter(|clause| clause.method != Method::List);
     for _ in 0..ATTEMPTS_MAX {
         let whole = match &create.partition_of {
             Some(name) => Some(partitions::prepare(session, existing(session, name)?).await?),
@@ -84,11 +88,7 @@ async fn define(
         let draft = draft(session, prepared, (create, whole.as_deref()), &name, &around)?;
         let of_type = draft.of_type;
         let (draft, ancestry) = Ancestry::of(session, &around, create, (draft, &name), (whole, temporary)).await?;
-        let options = match &materialized {
-            Some((_, options)) => options.clone(),
-            None => parameters(&create.table_options)?,
-        };
-        let mut wish = wish(&options, clause, &around)?;
+        let mut wish = storage_parameters::wish(&options, clause, &around)?;
         if temporary && clause.is_none() && wish.colocate_with.is_none() {
             wish.partitions.get_or_insert(1);
         }
@@ -109,7 +109,7 @@ async fn define(
         table.indexes.clear();
         table.on_commit = on_commit;
         table.of_type = of_type;
-        table.partition_key = partitions::key(declared, &options, &table)?;
+        table.partition_key = partitions::key(declared.as_ref(), &options, &table)?;
         let of_parent = ancestry.settle(&around, &mut table, &mut ids)?;
         table.materialized = match &materialized {
             Some((query, _)) => Some(Materialized { query: super::view::stored_query(session, &around, query)?, is_populated: false }),
@@ -283,7 +283,7 @@ async fn fill(session: &mut Session, create: &CreateTable, query: &Query) -> Res
         Some(with) => format!("{with} INSERT INTO {} {}", create.name, Query { with: None, ..query.clone() }),
         None => format!("INSERT INTO {} {query}", create.name),
     };
-    let parsed = sql::parse::parse_statements(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
+    let parsed = sql::parse::parse_generated(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
     let mut insert = Prepared::bind(session, &parsed, Vec::new())?;
     insert.allow_insert(session);
     match crate::execute::execute_inside(session, &Arc::new(insert)).await? {
@@ -325,71 +325,8 @@ pub(super) fn parameters(options: &CreateTableOptions) -> Result<Vec<(String, St
 /// The text of an option's value, without quotes.
 pub(super) fn option_value(value: &Expr) -> String {
     match value {
-        Expr::Value(value) => match &value.value {
-            Value::SingleQuotedString(text) => text.clone(),
-            other => other.to_string(),
-        },
+        Expr::Value(value) => value.clone().into_string().unwrap_or_else(|| value.to_string()),
         Expr::Identifier(ident) => super::folded(ident),
         other => other.to_string(),
-    }
-}
-
-/// Storage parameters that PostgreSQL knows and that mean nothing here.
-fn is_ignored(name: &str) -> bool {
-    name == "fillfactor"
-        || name == "parallel_workers"
-        || name.starts_with("autovacuum")
-        || name.starts_with("toast")
-        || name == "user_catalog_table"
-}
-
-fn wish<'a>(options: &[(String, String)], clause: Option<&'a PartitionClause>, around: &Surroundings) -> Result<PartitionWish<'a>, Report> {
-    let mut wish = PartitionWish { clause, ..PartitionWish::default() };
-    for (name, value) in options {
-        match name.as_str() {
-            "partitions" => wish.partitions = Some(cuts::partitions(value)?),
-            "policy" => {
-                wish.policy = Some(match value.as_str() {
-                    "fixed" => PartitionPolicy::Fixed,
-                    "dynamic" => PartitionPolicy::Dynamic,
-                    _ => return Err(cuts::invalid_choice(name, value, ["fixed", "dynamic"])),
-                });
-            }
-            "colocate_with" => {
-                let parsed = ObjectName::from(value.split('.').map(Ident::new).collect::<Vec<_>>());
-                wish.colocate_with = Some(around.table(&parsed)?.ok_or_else(|| missing_relation(&parsed))?);
-            }
-            known if is_ignored(known) => {}
-            other => {
-                let report = Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("unrecognized parameter \"{other}\""));
-                return Err(match clause {
-                    Some(_) => report.with_hint("A partitioned table has the parameters partitions, colocate_with and policy."),
-                    None => report,
-                });
-            }
-        }
-    }
-    refuse_contradictions(&wish, &around.state)?;
-    Ok(wish)
-}
-
-/// Where a table is cut follows from one thing only.
-fn refuse_contradictions(wish: &PartitionWish<'_>, state: &CatalogState) -> Result<(), Report> {
-    let refused = |message: String, hint: &str| Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message).with_hint(hint));
-    let there = wish.colocate_with.as_ref().and_then(|other| Some((other, state.partition_map(other.storage)?.partitions.len())));
-    if let (Some(wanted), Some((other, count))) = (wish.partitions, there)
-        && wanted as usize != count
-    {
-        let message = format!("cannot have {wanted} partitions colocated with \"{}\", which has {count}", other.name);
-        return refused(message, "Leave out the option partitions.");
-    }
-    match wish.clause {
-        Some(clause) if clause.method == Method::Range && wish.partitions.is_some() && there.is_none() => {
-            refused("option \"partitions\" is for PARTITION BY HASH".into(), "The partitions of a range are given by SPLIT AT VALUES.")
-        }
-        Some(clause) if !clause.splits.is_empty() && there.is_some() => {
-            refused("cannot specify both SPLIT AT VALUES and colocate_with".into(), "Leave out SPLIT AT VALUES.")
-        }
-        _ => Ok(()),
     }
 }

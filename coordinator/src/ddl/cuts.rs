@@ -10,13 +10,13 @@ use partition::key::KeySchema;
 use query::row_expression::RowExpression;
 use sql::partition_clause::SplitValue;
 
-/// The value of the option `partitions`.
-pub(super) fn partitions(value: &str) -> Result<u32, Report> {
+/// The value of the option `partitions` or `buckets`.
+pub(super) fn count(name: &str, value: &str) -> Result<u32, Report> {
     let invalid = |message| Report::new(SqlState::INVALID_PARAMETER_VALUE, message);
-    let number: f64 = value.parse().map_err(|_| invalid(format!("invalid value for integer option \"partitions\": {value}")))?;
+    let number: f64 = value.parse().map_err(|_| invalid(format!("invalid value for integer option \"{name}\": {value}")))?;
     match value.parse() {
         Ok(count @ 1..=HASH_VALUES) => Ok(count),
-        _ => Err(invalid(format!("value {number} out of bounds for option \"partitions\""))
+        _ => Err(invalid(format!("value {number} out of bounds for option \"{name}\""))
             .with_detail(format!("Valid values are between \"1\" and \"{HASH_VALUES}\"."))),
     }
 }

@@ -27,6 +27,7 @@ use super::definition::{CheckDraft, TableDraft, UniqueDraft, attnum, check_gener
 use super::foreign_key::made_name;
 use super::index_expression;
 use super::sequence::OwnedSequence;
+use super::storage_parameters::{IndexShape, colocation, index_placement};
 use super::{Ids, Surroundings, rename, stored_expression};
 
 /// The name of the hidden row id of tables without a primary key.
@@ -37,6 +38,9 @@ const ROW_ID: &str = "\u{1}row_id";
 pub(super) struct PartitionWish<'a> {
     pub(super) clause: Option<&'a PartitionClause>,
     pub(super) partitions: Option<u32>,
+    pub(super) buckets: Option<u32>,
+    /// The first columns of the key, where split points need more than the partition columns.
+    pub(super) key_columns: Vec<String>,
     pub(super) policy: Option<PartitionPolicy>,
     pub(super) colocate_with: Option<Arc<Table>>,
 }
@@ -94,7 +98,7 @@ impl<'a> Definer<'a> {
         let (partitioning, lowers) = self.partitioning(&mut draft, primary.as_deref())?;
         let map = match &self.wish.colocate_with {
             Some(other) => {
-                let map = self.colocated_map(other, &partitioning)?;
+                let map = self.colocated_map(other, &partitioning, &lowers)?;
                 placement::colocate(&map, storage, self.ids.run(map.partitions.len())?)
             }
             None => placement::place(self.state, storage, &lowers, self.ids.run(lowers.len())?)?,
@@ -106,7 +110,7 @@ impl<'a> Definer<'a> {
             storage,
             columns: draft.columns,
             partitioning,
-            colocated_with: self.wish.colocate_with.as_ref().map(|t| t.oid),
+            colocated_with: self.wish.colocate_with.as_ref().map(|other| colocation::root(self.state, other)),
             checks: Vec::new(),
             uniques: Vec::new(),
             indexes: Vec::new(),
@@ -155,7 +159,11 @@ impl<'a> Definer<'a> {
             (None, None, _) => Vec::new(),
         };
         let mut key_columns = columns.clone();
-        key_columns.extend(primary.unwrap_or_default().iter().copied().filter(|a| !columns.contains(a)));
+        for attnum in partition_columns(&draft.columns, &self.wish.key_columns)?.iter().chain(primary.unwrap_or_default()) {
+            if !key_columns.contains(attnum) {
+                key_columns.push(*attnum);
+            }
+        }
         if primary.is_none() {
             let row_id = attnum(draft.columns.len())?;
             draft.columns.push(self::row_id(row_id));
@@ -169,6 +177,7 @@ impl<'a> Definer<'a> {
         let hashed = if method == PartitionMethod::Hash { columns.len() } else { 0 };
         let buckets = match &self.wish.colocate_with {
             Some(other) => other.partitioning.key.hash_buckets,
+            None if let Some(buckets) = self.wish.buckets => buckets,
             // Where nobody asks for partitions there is one bucket, and so the rows are in the order of their key.
             None if clause.is_none() && self.wish.partitions.is_none() => 1,
             None => buckets_for(self.wish.partitions.unwrap_or(1)),
@@ -186,7 +195,7 @@ impl<'a> Definer<'a> {
         Ok((Partitioning { method, policy, columns, key_columns, key }, lowers))
     }
 
-    fn colocated_map(&self, other: &Table, partitioning: &Partitioning) -> Result<Arc<PartitionMap>, Report> {
+    fn colocated_map(&self, other: &Table, partitioning: &Partitioning, lowers: &[Bytes]) -> Result<Arc<PartitionMap>, Report> {
         let theirs = &other.partitioning;
         let types =
             |p: &Partitioning| -> Vec<SqlType> { p.key.columns.iter().take(p.columns.len()).map(|c| c.ty.without_typmod()).collect() };
@@ -203,7 +212,15 @@ impl<'a> Definer<'a> {
                 shape(theirs)
             )));
         }
-        self.state.partition_map(other.storage).ok_or_else(|| Report::internal("a table has no partition map"))
+        let map = self.state.partition_map(other.storage).ok_or_else(|| Report::internal("a table has no partition map"))?;
+        let has_splits = self.wish.clause.is_some_and(|clause| !clause.splits.is_empty());
+        if has_splits && !map.partitions.iter().map(|partition| &partition.lower).eq(lowers) {
+            let message = format!("cannot colocate \"{}\" with \"{}\"", self.name, other.name);
+            return Err(
+                Report::new(SqlState::INVALID_TABLE_DEFINITION, message).with_detail("Colocated tables have the same split points.")
+            );
+        }
+        Ok(map)
     }
 
     /// A name for a constraint or index: the one that was given, or one of PostgreSQL's making.
@@ -279,21 +296,23 @@ impl<'a> Definer<'a> {
         let enforced_by = if is_key {
             Enforcement::TableKey
         } else {
-            let plain = columns.iter().map(|a| IndexColumn::plain(*a)).collect();
-            let local = partitioning.columns.iter().all(|a| columns.contains(a));
+            let plain: Vec<IndexColumn> = columns.iter().map(|a| IndexColumn::plain(*a)).collect();
+            let shape = IndexShape { columns: &plain, unique: true, has_entries: true };
+            let placement = index_placement(&new.table, shape, None, &draft.parameters)?;
+            let included = |name: &String| new.table.column_named(name).map(|c| c.attnum).ok_or_else(|| missing_key_column(name));
             let (index, map) = self.index(
                 &new.table,
                 IndexDraft {
                     name: name.clone(),
                     columns: plain,
-                    include: Vec::new(),
+                    include: draft.include.iter().map(included).collect::<Result<_, _>>()?,
                     unique: draft.timing.is_none(),
-                    local,
-                    maintenance: Maintenance::Sync,
-                    partitions: None,
-                    clause: None,
+                    local: placement.local,
+                    maintenance: placement.maintenance,
+                    partitions: placement.partitions,
+                    clause: placement.clause.as_ref(),
                     state,
-                    options: Vec::new(),
+                    options: draft.parameters,
                     predicate: None,
                     nulls_not_distinct: draft.nulls_not_distinct,
                     method: None,
@@ -408,7 +427,7 @@ pub(super) struct IndexDraft<'a> {
     pub(super) method: Option<String>,
 }
 
-fn sorted(attnums: &[i16]) -> Vec<i16> {
+pub(super) fn sorted(attnums: &[i16]) -> Vec<i16> {
     let mut sorted = attnums.to_vec();
     sorted.sort_unstable();
     sorted

@@ -15,12 +15,13 @@ use sql::pinning::pinned_text;
 use sql::sequence_syntax::{SequenceOptions, of_parser_options};
 use sqlparser::ast::{
     CastKind, CheckConstraint, ColumnDef, ColumnOption, ColumnOptionDef, ConstraintCharacteristics, DataType, Expr, Ident,
-    IndexColumn as IndexColumnTree, NullsDistinctOption, TableConstraint,
+    IndexColumn as IndexColumnTree, IndexOption, NullsDistinctOption, TableConstraint,
 };
 
 use super::collations;
 use super::foreign_key::{ForeignDraft, deferral};
 use super::sequence::OwnedSequence;
+use super::storage_parameters::Parameter;
 use super::stored_expression::{self, stored_text};
 use super::{Surroundings, folded};
 
@@ -28,7 +29,7 @@ use super::{Surroundings, folded};
 const COLUMNS_MAX: usize = 1_600;
 
 /// A key or uniqueness constraint as written.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct UniqueDraft {
     pub(super) name: Option<String>,
     pub(super) is_primary: bool,
@@ -36,6 +37,19 @@ pub(super) struct UniqueDraft {
     pub(super) nulls_not_distinct: bool,
     /// Of a deferrable one: when it is looked at.
     pub(super) timing: Option<ConstraintTiming>,
+    /// The columns of INCLUDE.
+    pub(super) include: Vec<String>,
+    /// The storage parameters of its index.
+    pub(super) parameters: Vec<Parameter>,
+}
+
+/// The parameters of a key, which `sql::alter_table_syntax` stores as index options.
+fn key_parameters(options: &[IndexOption]) -> Vec<Parameter> {
+    let parameter = |option: &IndexOption| match option {
+        IndexOption::Comment(text) => text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())),
+        IndexOption::Using(_) => None,
+    };
+    options.iter().filter_map(parameter).collect()
 }
 
 /// When a deferrable constraint is looked at; `None` for one that always holds.
@@ -145,12 +159,12 @@ impl TableDraft {
             ColumnOption::PrimaryKey(key) => {
                 let timing = timing(key.characteristics.as_ref())?;
                 let columns = vec![name];
-                self.uniques.push(UniqueDraft { name: constraint, is_primary: true, columns, nulls_not_distinct: false, timing });
+                self.uniques.push(UniqueDraft { name: constraint, is_primary: true, columns, timing, ..UniqueDraft::default() });
             }
             ColumnOption::Unique(unique) => {
                 let nulls_not_distinct = unique.nulls_distinct == NullsDistinctOption::NotDistinct;
                 let (columns, timing) = (vec![name], timing(unique.characteristics.as_ref())?);
-                self.uniques.push(UniqueDraft { name: constraint, is_primary: false, columns, nulls_not_distinct, timing });
+                self.uniques.push(UniqueDraft { name: constraint, columns, nulls_not_distinct, timing, ..UniqueDraft::default() });
             }
             ColumnOption::Check(check) => self.checks.push(CheckDraft::of(check, constraint)),
             ColumnOption::Collation(name) => column.collation = collations::of_column(name, column.ty, &around.settings)?,
@@ -184,6 +198,8 @@ impl TableDraft {
                     columns,
                     nulls_not_distinct: false,
                     timing: timing(key.characteristics.as_ref())?,
+                    include: names(&key.include),
+                    parameters: key_parameters(&key.index_options),
                 });
             }
             TableConstraint::Unique(unique) => {
@@ -191,7 +207,8 @@ impl TableDraft {
                 let nulls_not_distinct = unique.nulls_distinct == NullsDistinctOption::NotDistinct;
                 let name = unique.name.as_ref().map(folded);
                 let timing = timing(unique.characteristics.as_ref())?;
-                self.uniques.push(UniqueDraft { name, is_primary: false, columns, nulls_not_distinct, timing });
+                let (include, parameters) = (names(&unique.include), key_parameters(&unique.index_options));
+                self.uniques.push(UniqueDraft { name, is_primary: false, columns, nulls_not_distinct, timing, include, parameters });
             }
             TableConstraint::Check(check) => self.checks.push(CheckDraft::of(check, None)),
             TableConstraint::ForeignKey(key) => self.foreign_keys.push(ForeignDraft::of(key, None, None)?),

@@ -85,7 +85,14 @@ pub(super) fn take_indexes(draft: &mut TableDraft, other: &Arc<Table>, around: &
             Enforcement::TableKey => false,
         };
         let timing = other.timing_of(unique);
-        draft.uniques.push(UniqueDraft { name: None, is_primary: unique.is_primary, columns, nulls_not_distinct, timing });
+        draft.uniques.push(UniqueDraft {
+            name: None,
+            is_primary: unique.is_primary,
+            columns,
+            nulls_not_distinct,
+            timing,
+            ..UniqueDraft::default()
+        });
     }
 }
 

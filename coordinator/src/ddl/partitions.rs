@@ -20,7 +20,8 @@ use sqlparser::ast::{Expr, ForValues, ObjectName, PartitionBoundValue};
 use types::format_settings::FormatSettings;
 use types::quoting::{quote_ident, quote_literal};
 
-use super::alter_table::{add_unique, has_rows, redefine};
+use super::add_key::add_unique;
+use super::alter_table::{has_rows, redefine};
 use super::create_index::with_next_epochs;
 use super::definition::{TableDraft, UniqueDraft};
 use super::{Ids, Surroundings, inherits, like, locked, missing_relation};
@@ -385,7 +386,7 @@ pub(super) async fn attach(session: &mut Session, parent: Oid, partition: &Objec
     }
     for unique in missing_uniques(&parent, &table) {
         let columns = unique.columns.iter().filter_map(|attnum| parent.column(*attnum)).map(|column| column.name.clone()).collect();
-        let draft = UniqueDraft { name: None, is_primary: unique.is_primary, columns, nulls_not_distinct: false, timing: None };
+        let draft = UniqueDraft { is_primary: unique.is_primary, columns, ..UniqueDraft::default() };
         add_unique(session, table.oid, draft).await?;
     }
     redefine(session, table.oid, |table, around| {

@@ -9,7 +9,8 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use sqlparser::ast::ConstraintUsingIndex;
 
-use super::alter_table::{add_unique, redefine};
+use super::add_key::add_unique;
+use super::alter_table::redefine;
 use super::definition::UniqueDraft;
 use super::{Ids, Surroundings, folded};
 use crate::session::Session;
@@ -32,8 +33,7 @@ pub(super) async fn add(session: &mut Session, table: Oid, given: &ConstraintUsi
         // The table is kept by its key from now on, which makes the index needless.
         let columns = index.columns.iter().map(|column| column_name(column.attnum)).collect();
         redefine(session, table, |_, _| Ok(vec![Change::DropIndex(index.oid)])).await?;
-        return add_unique(session, table, UniqueDraft { name: Some(name), is_primary, columns, nulls_not_distinct: false, timing: None })
-            .await;
+        return add_unique(session, table, UniqueDraft { name: Some(name), is_primary, columns, ..UniqueDraft::default() }).await;
     }
     let oid = Ids::take(session, 1).await?.oid()?;
     redefine(session, table, |table, around| {

@@ -1,11 +1,13 @@
 //! BEGIN, COMMIT, ROLLBACK, SAVEPOINT, and what SET says of transactions.
 
+pub mod exported_snapshots;
+
 use common::error::Report;
 use common::sqlstate::SqlState;
 use sql::bound::{BoundCursor, BoundStatement};
 use sql::parse::{ParsedStatement, Syntax};
 use sql::transaction_syntax::TwoPhase;
-use sqlparser::ast::{Ident, Statement, TransactionAccessMode, TransactionIsolationLevel, TransactionMode};
+use sqlparser::ast::{Ident, Set, Statement, TransactionAccessMode, TransactionIsolationLevel, TransactionMode};
 
 use crate::isolation::{Isolation, Modes, NewModes};
 use crate::prepared::Prepared;
@@ -29,6 +31,7 @@ impl StatementKind {
                 // The statements inside of it count.
                 BoundStatement::Empty
                 | BoundStatement::Database(_)
+                | BoundStatement::Maintenance(_)
                 | BoundStatement::TwoPhase(_)
                 | BoundStatement::Routine(_)
                 | BoundStatement::Call(_) => Self::Control,
@@ -88,6 +91,11 @@ pub async fn execute(session: &mut Session, prepared: &Prepared, tree: &Statemen
             let place = session.transaction.savepoint(&name_of(name))?;
             session.roll_back_to_savepoint(place).await?;
             command("ROLLBACK")
+        }
+        Statement::Set(Set::SetTransaction { snapshot: Some(identifier), .. }) => {
+            let identifier = identifier.clone().into_string().unwrap_or_else(|| identifier.to_string());
+            Box::pin(exported_snapshots::import(session, &identifier)).await?;
+            command("SET")
         }
         Statement::Savepoint { name } => {
             require_block(session, "SAVEPOINT")?;
@@ -256,6 +264,7 @@ async fn end_block(session: &mut Session, commit: bool) -> Result<bool, Report> 
         session.rollback().await;
         Ok(None)
     };
+    session.connected.exported_snapshots.lock().clear();
     session.take_over_settings();
     session.settings_scope.end(commit && result.is_ok(), &mut session.settings);
     session.cursors.end_block(commit && result.is_ok());

@@ -255,7 +255,8 @@ fn user(system: &SystemContext, oid: u32) -> String {
 }
 
 fn index(system: &SystemContext, oid: u32) -> Option<ListedIndex<'_>> {
-    objects::indexes(&system.catalog).find(|index| index.oid == Oid(oid))
+    let tables = system.catalog.tables_mentioning(Oid(oid));
+    tables.flat_map(|table| objects::indexes_of(&system.catalog, table)).find(|index| index.oid == Oid(oid))
 }
 
 /// The relation that the first argument names; 42P01 for a name of nothing, `None` for an oid of nothing.
@@ -277,7 +278,7 @@ fn stored_expression(system: &SystemContext, args: &Arguments<'_>) -> Result<Dat
     let Datum::Text(stored) = args.value(0) else { return Ok(args.value(0).clone()) };
     Ok(Datum::Text(match system.catalog.table(Oid(args.oid(1)?)) {
         Some(table) => definition_text::of_table(system, &table, stored, None, args.is_true(2)).text,
-        None => stored.clone(),
+        None => definition_text::with_names(system, stored),
     }))
 }
 
@@ -316,7 +317,7 @@ enum Constraint<'a> {
 }
 
 fn constraint(system: &SystemContext, oid: Oid) -> Option<Constraint<'_>> {
-    system.catalog.tables().find_map(|table| {
+    system.catalog.tables_mentioning(oid).find_map(|table| {
         let check = table.checks.iter().find(|c| c.oid == oid).map(|check| Constraint::Check(table, check));
         let foreign = || table.foreign_keys.iter().find(|key| key.oid == oid).map(|key| Constraint::Foreign(table, key));
         check.or_else(|| table.uniques.iter().find(|u| u.oid == oid).map(|u| Constraint::Unique(table, u))).or_else(foreign)
@@ -343,8 +344,7 @@ fn constraint_definition(system: &SystemContext, args: &Arguments<'_>) -> Result
         }
         Some(Constraint::Unique(table, unique)) => {
             let index = if let Enforcement::Index(oid) = unique.enforced_by { system.catalog.index(oid) } else { None };
-            let nulls_not_distinct = index.is_some_and(|index| index.nulls_not_distinct);
-            let mut text = definition_text::unique(table, unique.is_primary, &unique.columns, nulls_not_distinct);
+            let mut text = definition_text::unique(table, unique.is_primary, &unique.columns, index.as_deref());
             if let Some(timing) = table.timing_of(unique) {
                 text.push_str(if timing.initially_deferred { " DEFERRABLE INITIALLY DEFERRED" } else { " DEFERRABLE" });
             }

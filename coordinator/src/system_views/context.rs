@@ -27,6 +27,7 @@ use super::sizes::{self, Asked, Sizes};
 use super::{call, names, objects, roles, rows, signatures};
 use crate::coordinator::{ConnectedSession, Coordinator};
 use crate::cursors::Cursors;
+use crate::execute::transaction_control::exported_snapshots::{self, Exporter};
 use crate::notifications::pending::Pending;
 use crate::prepared_statements::PreparedStatements;
 use crate::routines::calls::Caller;
@@ -55,6 +56,8 @@ pub struct SystemContext {
     pub(super) numbers: Arc<TransactionNumbers>,
     /// Whether the open transaction has written rows.
     pub(super) has_written: bool,
+    /// What `pg_export_snapshot` exports.
+    exporter: Option<Exporter>,
     /// The session as others see it; none in a test.
     pub(super) connected: Option<Arc<ConnectedSession>>,
     pub(super) cursors: Arc<Cursors>,
@@ -84,6 +87,7 @@ impl SystemContext {
             sequences: Arc::clone(&session.sequences),
             numbers: Arc::clone(&session.numbers),
             has_written: !session.transaction.voters().is_empty(),
+            exporter: session.transaction.exporter(),
             connected: Some(Arc::clone(&session.connected)),
             cursors: Arc::clone(&session.cursors),
             prepared: session.prepared.clone(),
@@ -110,6 +114,7 @@ impl SystemContext {
             sequences,
             numbers: Arc::default(),
             has_written: false,
+            exporter: None,
             connected: None,
             cursors: Arc::default(),
             prepared: PreparedStatements::default(),
@@ -189,7 +194,13 @@ impl SystemContext {
         let sessions = coordinator.all_sessions().await;
         let session = sessions.iter().find(|session| session.pid == pid);
         session.map_or(Ok(()), |session| may_end(&self.catalog, self.settings.role, session, end))?;
-        Ok(Datum::Bool(coordinator.end_any_session(pid, end).await))
+        let found = coordinator.end_any_session(pid, end).await;
+        // A statement that ends itself goes no further: it returns no row and commits nothing.
+        match end {
+            _ if pid != self.settings.backend_pid => Ok(Datum::Bool(found)),
+            SessionEnd::Connection => Err(Report::new(SqlState::ADMIN_SHUTDOWN, "terminating connection due to administrator command")),
+            SessionEnd::Statement => Err(Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request")),
+        }
     }
 
     fn collation_by_name(&self, text: &str) -> Result<Option<Oid>, Report> {
@@ -367,6 +378,9 @@ impl CatalogLookup for SystemContext {
         };
         match (name, args) {
             ("pg_blocking_pids", [Datum::Int4(pid)]) => Ok(locks::blocking_pids(coordinator, *pid).await),
+            ("pg_export_snapshot", []) if let Some(connected) = &self.connected => {
+                exported_snapshots::export(coordinator, connected, self.exporter.as_ref()).await.map(Datum::Text)
+            }
             ("pg_cancel_backend", [Datum::Int4(pid)]) => self.end_session(coordinator, *pid, SessionEnd::Statement).await,
             ("pg_terminate_backend", [Datum::Int4(pid), ..]) => self.end_session(coordinator, *pid, SessionEnd::Connection).await,
             _ => session.call(name, args, self.wait).await,

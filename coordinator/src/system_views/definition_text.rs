@@ -1,12 +1,14 @@
 //! Indexes and constraints as the SQL text that makes them: what `pg_get_indexdef` and `pg_get_constraintdef` answer.
 
-use catalog::objects::{ForeignKey, IndexColumn, ReferentialAction, Table};
+use catalog::objects::{ForeignKey, Index, IndexColumn, ReferentialAction, Table};
 use catalog::state::CatalogState;
 use catalog::triggers::Trigger;
-use common::ids::Oid;
+use common::ids::{Oid, REFERENCE};
 use common::types::{Scalar, SqlType};
+use common::user_types::UserTypeKind;
 use sql::bind::deparse::{DOMAIN, Definition, Deparser, Rows};
 use sql::domain_syntax::VALUE;
+use sql::inheritance_syntax::ONLY;
 use sql::pinning::readable;
 use sqlparser::ast::Expr;
 use types::object_names::ObjectNames;
@@ -14,6 +16,7 @@ use types::object_names::ObjectNames;
 use super::context::SystemContext;
 use super::names::{qualified, quoted};
 use super::objects::{ListedIndex, schema_name};
+use crate::ddl::storage_parameters::{OF_INDEXES, PARTITIONS};
 use crate::operator_classes;
 
 /// `CREATE UNIQUE INDEX … ON … USING btree (…) INCLUDE (…)`, the table with its schema or without.
@@ -33,9 +36,15 @@ pub(super) fn index(system: &SystemContext, index: &ListedIndex<'_>, qualify: bo
     if index.nulls_not_distinct() {
         text.push_str(" NULLS NOT DISTINCT");
     }
-    if !index.options.is_empty() {
-        let options: Vec<String> = index.options.iter().map(|(name, value)| format!("{name}='{value}'")).collect();
-        text.push_str(&format!(" WITH ({})", options.join(", ")));
+    let mut parameters = index.parameters(&system.catalog);
+    // One partition is what CREATE TABLE gives the global index of a constraint. pg_dump takes the parameters of constraints from pg_class.
+    parameters.retain(|(name, value)| index.constraint.is_none() || name != PARTITIONS || value != "1");
+    if !parameters.is_empty() {
+        let shown = |(name, value): &(String, String)| match OF_INDEXES.contains(&name.as_str()) || quoted(value) != *value {
+            true => format!("{name}='{}'", value.replace('\'', "''")),
+            false => format!("{name}={value}"),
+        };
+        text.push_str(&format!(" WITH ({})", parameters.iter().map(shown).collect::<Vec<_>>().join(", ")));
     }
     if let Some(predicate) = index.index.and_then(|index| index.predicate.as_ref()) {
         text.push_str(&format!(" WHERE {}", of_table(system, index.table, &predicate.text, None, pretty).text));
@@ -131,9 +140,41 @@ pub(super) fn trigger_call(system: &SystemContext, trigger: &Trigger) -> String 
 /// An expression of a table as PostgreSQL writes it; as it was written, when that cannot be told. `ty`: what a constant without a type is read as.
 pub(super) fn expression(system: &SystemContext, rows: Rows<'_>, stored: &str, ty: Option<SqlType>, pretty: bool) -> Definition {
     let deparser = Deparser { view: system.schema_view(), settings: &system.settings, pretty };
-    let as_written = |_| Definition { text: readable(stored, &system.settings), is_name_or_call: false };
+    let as_written = |_| Definition { text: stored.to_owned(), is_name_or_call: false };
     // A domain's constants are of its base type.
-    deparser.expression(stored, rows, ty.map(SqlType::without_alias)).unwrap_or_else(as_written)
+    let shown = deparser.expression(stored, rows, ty.map(SqlType::without_alias)).unwrap_or_else(as_written);
+    Definition { text: with_names(system, &shown.text), ..shown }
+}
+
+/// The text with names in place of the references by oid that are left in it.
+pub(super) fn with_names(system: &SystemContext, text: &str) -> String {
+    let mut parts = text.split(REFERENCE);
+    let mut out = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (number, rest) = part.split_at(part.bytes().take_while(u8::is_ascii_digit).count());
+        let named = number.parse().ok().map(Oid).and_then(|oid| match rest.as_bytes() {
+            [b'\'', ..] => Some((format!("'{}'", label_name(&system.catalog, oid)?.replace('\'', "''")), &rest[1..])),
+            // Functions, operators and types have a name after the reference; `readable` knows them.
+            [b'"', b'.', ..] => None,
+            [b'"', ..] => Some((system.relation_name(oid)?, &rest[1..])),
+            _ => None,
+        });
+        match named.or_else(|| Some(("ONLY ".to_owned(), part.strip_prefix(&ONLY[1..])?.strip_prefix("\".")?))) {
+            Some((name, rest)) => {
+                // The opening quote.
+                out.pop();
+                out.push_str(&name);
+                out.push_str(rest);
+            }
+            None => out.push_str(&format!("{REFERENCE}{part}")),
+        }
+    }
+    readable(&out, &system.settings)
+}
+
+fn label_name(catalog: &CatalogState, label: Oid) -> Option<&str> {
+    let enums = catalog.all_user_types().filter_map(|ty| if let UserTypeKind::Enum(of) = ty.kind { Some(of.definition()) } else { None });
+    enums.flat_map(|of| &of.labels).find(|found| found.oid == label).map(|found| found.name.as_str())
 }
 
 /// The same over the columns of a table.
@@ -170,13 +211,14 @@ pub(super) fn index_column(system: &SystemContext, index: &ListedIndex<'_>, numb
 }
 
 /// `PRIMARY KEY (…)` or `UNIQUE (…)`.
-pub(super) fn unique(table: &Table, is_primary: bool, columns: &[i16], nulls_not_distinct: bool) -> String {
-    let kind = match (is_primary, nulls_not_distinct) {
+pub(super) fn unique(table: &Table, is_primary: bool, columns: &[i16], index: Option<&Index>) -> String {
+    let kind = match (is_primary, index.is_some_and(|index| index.nulls_not_distinct)) {
         (true, _) => "PRIMARY KEY",
         (false, true) => "UNIQUE NULLS NOT DISTINCT",
         (false, false) => "UNIQUE",
     };
-    format!("{kind} ({})", names(table, columns))
+    let include = index.filter(|index| !index.include.is_empty()).map(|index| format!(" INCLUDE ({})", names(table, &index.include)));
+    format!("{kind} ({}){}", names(table, columns), include.unwrap_or_default())
 }
 
 /// `CHECK ((…))`; with one pair of parentheses in pretty form.
@@ -246,7 +288,7 @@ fn column(system: &SystemContext, table: &Table, column: &IndexColumn, method: &
     };
     let own = table.column(column.attnum).and_then(|c| c.collation);
     if let Some(collation) = column.collation.filter(|collation| Some(*collation) != own && collation.definition().name != "default") {
-        text.push_str(&format!(" COLLATE {}", quoted(&collation.definition().name)));
+        text.push_str(&format!(" COLLATE {}", system.object_name(Scalar::Regcollation, collation.definition().oid.0).unwrap_or_default()));
     }
     // The usual class of a type is not named.
     let is_usual = |class: &&str| !class.contains("pattern") && operator_classes::named(method, class).is_none_or(|class| class.is_default);

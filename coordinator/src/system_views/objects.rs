@@ -28,7 +28,6 @@ pub(super) struct ListedIndex<'a> {
     pub(super) constraint: Option<&'a UniqueConstraint>,
     /// Its own key space; none for a table's key.
     pub(super) storage: Option<RelationId>,
-    pub(super) options: &'a [(String, String)],
     /// None for a table's key.
     pub(super) index: Option<&'a Index>,
 }
@@ -47,6 +46,11 @@ impl ListedIndex<'_> {
             None => of_table(column.attnum),
         });
         indexed.chain(self.include.iter().filter_map(move |attnum| of_table(*attnum)))
+    }
+
+    /// Its storage parameters.
+    pub(super) fn parameters(&self, state: &CatalogState) -> Vec<(String, String)> {
+        self.index.map(|index| crate::ddl::storage_parameters::shown::of_index(state, self.table, index)).unwrap_or_default()
     }
 
     /// Whether NULLs are equal in it.
@@ -175,9 +179,9 @@ pub(super) fn indexes(state: &CatalogState) -> impl Iterator<Item = ListedIndex<
     state.tables().flat_map(|table| indexes_of(state, table))
 }
 
-/// The tables' own keys.
-pub(super) fn keys(state: &CatalogState) -> impl Iterator<Item = ListedIndex<'_>> {
-    state.tables().flat_map(|table| keys_of(table))
+/// A table's own key, by oid.
+pub(super) fn key(state: &CatalogState, oid: Oid) -> Option<ListedIndex<'_>> {
+    state.tables_mentioning(oid).flat_map(|table| keys_of(table)).find(|key| key.oid == oid)
 }
 
 /// A relation by oid.
@@ -200,7 +204,7 @@ pub(super) fn by_oid(state: &CatalogState, oid: Oid) -> Option<(String, Oid)> {
     if let Some(relation) = definitions::by_oid(oid) {
         return Some((relation.name.to_owned(), relation.schema.oid));
     }
-    keys(state).find(|key| key.oid == oid).map(|key| (key.name.to_owned(), key.schema))
+    key(state, oid).map(|key| (key.name.to_owned(), key.schema))
 }
 
 /// The name of a schema, the system's included.
@@ -302,7 +306,7 @@ pub(super) fn columns<'a>(listed: &'a Listed<'_>) -> Vec<ListedColumn<'a>> {
     }
 }
 
-fn keys_of(table: &Table) -> impl Iterator<Item = ListedIndex<'_>> {
+pub(super) fn keys_of(table: &Table) -> impl Iterator<Item = ListedIndex<'_>> {
     table.uniques.iter().filter(|unique| unique.enforced_by == Enforcement::TableKey).map(|unique| ListedIndex {
         oid: unique.oid,
         name: &unique.name,
@@ -314,7 +318,6 @@ fn keys_of(table: &Table) -> impl Iterator<Item = ListedIndex<'_>> {
         ready: true,
         constraint: Some(unique),
         storage: None,
-        options: &[],
         index: None,
     })
 }
@@ -331,7 +334,6 @@ fn listed_index<'a>(table: &'a Table, index: &'a Arc<Index>) -> ListedIndex<'a> 
         ready: index.state == IndexState::Ready,
         constraint: table.uniques.iter().find(|u| u.enforced_by == Enforcement::Index(index.oid)),
         storage: Some(index.storage),
-        options: &index.options,
         index: Some(index),
     }
 }

@@ -9,7 +9,7 @@ use types::error::ValueError;
 use types::transaction_ids::{Snapshot, long_from_bytes};
 
 use super::catalog_information::ask_catalog;
-use crate::definition::{Args, Definition, fail, row};
+use crate::definition::{Args, Definition, ask, fail, row};
 use crate::set_returning::PREFIX;
 
 /// Numbers of sessions that transactions which began together may have.
@@ -36,6 +36,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("pg_visible_in_snapshot(xid8,pg_snapshot) bool", |a| Ok(Datum::Bool(snapshot(a, 1)?.sees(long_from_bytes(a.bytes(0)?))))),
         row("txid_status(int8) text", ask_catalog).volatile(),
         row("pg_xact_status(xid8) text", ask_catalog).volatile(),
+        ask("pg_export_snapshot() text"),
         row("=(xid,int4) bool", |a| Ok(Datum::Bool(a.oid(0)? == a.int4(1)?.cast_unsigned()))),
         row("<>(xid,int4) bool", |a| Ok(Datum::Bool(a.oid(0)? != a.int4(1)?.cast_unsigned()))),
         row("xid(xid8) xid", |a| Ok(Datum::Oid(long_from_bytes(a.bytes(0)?) as u32))),

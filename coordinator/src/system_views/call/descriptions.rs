@@ -71,5 +71,5 @@ fn constraint(system: &SystemContext, oid: Oid) -> Option<String> {
         let mut checks = system.catalog.all_user_types().filter_map(|ty| ty.domain()).flat_map(|domain| &domain.checks);
         checks.find(|check| check.oid == oid).map(|check| format!("constraint {}", names::quoted(&check.name)))
     };
-    system.catalog.tables().find_map(|table| of_table(table)).or_else(of_domain)
+    system.catalog.tables_mentioning(oid).find_map(|table| of_table(table)).or_else(of_domain)
 }

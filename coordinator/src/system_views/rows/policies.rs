@@ -35,9 +35,15 @@ fn without_prefix(condition: &str, prefix: &str) -> String {
         let begins_word = !out.ends_with(|c: char| c.is_alphanumeric() || matches!(c, '_' | '.' | '"'));
         if begins_word
             && !is_inside
-            && let Some(behind) = rest.strip_prefix(prefix)
+            && let Some(behind) = rest.strip_prefix(prefix).filter(|behind| !behind.starts_with('*'))
         {
             rest = behind;
+            continue;
+        }
+        // Strings and quoted names stay as they are.
+        if let Some(length) = matches!(next, '\'' | '"').then(|| rest[1..].find(next)).flatten() {
+            out.push_str(&rest[..length + 2]);
+            rest = &rest[length + 2..];
             continue;
         }
         match next {

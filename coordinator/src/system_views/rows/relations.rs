@@ -1,6 +1,6 @@
 //! Schemas, relations and their columns.
 
-use catalog::objects::{Generated, Table};
+use catalog::objects::{Column, Generated, Table};
 use catalog::partitions::{PartitionBound, PartitionStrategy};
 use catalog::privileges::ObjectClass;
 use common::composites::row_type_oids;
@@ -15,6 +15,8 @@ use super::super::pg_type;
 use super::super::roles::{owner_name, said_acl, shown_acl};
 use super::super::view_text;
 use super::{FALSE, NONE, NULL, Reading, Row, TRUE, count, int2s, oid, text};
+use crate::ddl::storage_parameters::colocation::ColocationGroups;
+use crate::ddl::storage_parameters::shown;
 
 /// PostgreSQL's oid of the access method heap.
 const HEAP: Oid = Oid(2);
@@ -48,7 +50,8 @@ pub(super) fn pg_namespace(reading: &Reading<'_>) -> Vec<Row> {
 }
 
 pub(super) fn pg_class(reading: &Reading<'_>) -> Vec<Row> {
-    objects::all(reading.catalog).iter().map(|listed| class_row(reading, listed)).collect()
+    let groups = ColocationGroups::of(reading.catalog);
+    objects::all(reading.catalog).iter().map(|listed| class_row(reading, &groups, listed)).collect()
 }
 
 /// What the server's own schemas and relations were born with, which nobody has to restore.
@@ -77,7 +80,7 @@ struct Class {
     options: Datum,
 }
 
-fn class_of(listed: &Listed<'_>) -> Class {
+fn class_of(reading: &Reading<'_>, groups: &ColocationGroups, listed: &Listed<'_>) -> Class {
     match listed {
         Listed::Table(table) => Class {
             access_method: if table.is_divided() { NONE } else { oid(HEAP) },
@@ -90,10 +93,10 @@ fn class_of(listed: &Listed<'_>) -> Class {
             } else {
                 "r"
             },
-            columns: table.columns.iter().filter(|c| !c.hidden).count(),
+            columns: listed_columns(table).len(),
             checks: table.checks.len(),
             replica_identity: "d",
-            options: options(&table.options),
+            options: options(&shown::of_table(reading.catalog, groups, table)),
         },
         Listed::Index(index) => Class {
             access_method: oid(access_method(index.method())),
@@ -103,7 +106,7 @@ fn class_of(listed: &Listed<'_>) -> Class {
             columns: index.columns.len() + index.include.len(),
             checks: 0,
             replica_identity: "n",
-            options: options(index.options),
+            options: options(&index.parameters(reading.catalog)),
         },
         Listed::View(view) => Class {
             access_method: NONE,
@@ -153,13 +156,13 @@ fn has_triggers(reading: &Reading<'_>, table: &Table) -> bool {
     !table.triggers.is_empty() || !table.foreign_keys.is_empty() || reading.catalog.referencing(table.oid).next().is_some()
 }
 
-fn class_row(reading: &Reading<'_>, listed: &Listed<'_>) -> Row {
+fn class_row(reading: &Reading<'_>, groups: &ColocationGroups, listed: &Listed<'_>) -> Row {
     let has_keys = match listed {
         Listed::Table(table) => has_triggers(reading, table),
         Listed::View(view) => !view.triggers.is_empty(),
         Listed::Index(_) | Listed::Composite(..) | Listed::Sequence(_) | Listed::System(_) => false,
     };
-    let class = class_of(listed);
+    let class = class_of(reading, groups, listed);
     let row_security = reading.catalog.row_security(listed.oid());
     let is_populated = !matches!(listed, Listed::Table(table) if table.materialized.as_ref().is_some_and(|m| !m.is_populated));
     let is_temporary = reading.catalog.schema(listed.schema()).is_some_and(|schema| schema.owner.is_some());
@@ -271,17 +274,22 @@ pub(super) fn pg_attribute(reading: &Reading<'_>) -> Vec<Row> {
     rows
 }
 
+/// The columns that pg_attribute lists. Their numbers must have no gaps, so a row id with columns after it is listed as a dropped column.
+fn listed_columns(table: &Table) -> &[Column] {
+    &table.columns[..table.columns.iter().rposition(|column| !column.hidden).map_or(0, |last| last + 1)]
+}
+
 fn attributes(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for listed in objects::all(reading.catalog) {
         match &listed {
             Listed::Index(index) => index_attributes(index, &mut rows),
             Listed::Table(table) => {
-                for column in table.columns.iter().filter(|c| !c.hidden) {
+                for column in listed_columns(table) {
                     let shape = Attribute {
-                        not_null: column.not_null && !column.dropped,
+                        not_null: column.not_null && !column.dropped && !column.hidden,
                         has_default: column.default.is_some() && !column.dropped && !column.generated.is_some_and(Generated::is_identity),
-                        dropped: column.dropped,
+                        dropped: column.dropped || column.hidden,
                         generated: column.generated.filter(|_| !column.dropped),
                     };
                     let inheritance = column.inheritance;
@@ -295,8 +303,8 @@ fn attributes(reading: &Reading<'_>) -> Vec<Row> {
                 }
             }
             Listed::View(view) => {
-                for ((name, ty), attnum) in view.columns.iter().zip(1..) {
-                    let shape = Attribute { not_null: false, has_default: false, dropped: false, generated: None };
+                for ((at, (name, ty)), attnum) in view.columns.iter().enumerate().zip(1..) {
+                    let shape = Attribute { not_null: false, has_default: view.default_of(at).is_some(), dropped: false, generated: None };
                     rows.push(attribute(view.oid, name, *ty, attnum, shape));
                 }
             }
@@ -392,6 +400,7 @@ pub(super) fn pg_description(reading: &Reading<'_>) -> Vec<Row> {
     let triggers = definition_text::TriggerOwner::all(reading.catalog).flat_map(|owner| owner.triggers.iter().map(|trigger| trigger.oid));
     let triggers: Vec<Oid> = triggers.collect();
     let trigger = class("pg_trigger");
+    let policies: Vec<Oid> = reading.catalog.policies().map(|policy| policy.oid).collect();
     // A comment outlives its object until the object's oid comes to nothing.
     let there = reading.catalog.comments().filter_map(|comment| {
         let is_schema = reading.catalog.schema(comment.object).is_some();
@@ -405,6 +414,18 @@ pub(super) fn pg_description(reading: &Reading<'_>) -> Vec<Row> {
             relation
         } else if triggers.contains(&comment.object) {
             trigger
+        } else if reading.catalog.routine(comment.object).is_some() {
+            class("pg_proc")
+        } else if policies.contains(&comment.object) {
+            class("pg_policy")
+        } else if reading.catalog.collations().any(|collation| collation.oid == comment.object) {
+            class("pg_collation")
+        } else if reading.system.settings.routines.operator(comment.object).is_some() {
+            class("pg_operator")
+        } else if reading.catalog.casts().any(|cast| cast.oid == comment.object) {
+            class("pg_cast")
+        } else if reading.catalog.statistics().any(|statistics| statistics.oid == comment.object) {
+            class("pg_statistic_ext")
         } else {
             constraints.contains(&comment.object).then_some(constraint)?
         };

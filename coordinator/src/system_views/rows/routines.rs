@@ -142,7 +142,14 @@ pub(in super::super) fn arguments(system: &SystemContext, routine: &Routine, def
     let mode = |argument: &RoutineArgument| {
         if routine.kind == RoutineKind::Procedure && argument.mode == ArgumentMode::In { "IN " } else { "" }
     };
-    shown.map(|argument| format!("{}{}", mode(argument), shown_argument(system, argument, defaults))).collect::<Vec<_>>().join(", ")
+    let all: Vec<String> = shown.map(|argument| format!("{}{}", mode(argument), shown_argument(system, argument, defaults))).collect();
+    let Some(aggregate) = routine.aggregate.as_ref().filter(|aggregate| aggregate.kind != AggregateKind::Normal) else {
+        return all.join(", ");
+    };
+    // Where the last direct argument is variadic, it is the aggregated one too.
+    let (direct, aggregated) = all.split_at(aggregate.kind.direct_arguments().min(all.len()));
+    let aggregated = if aggregated.is_empty() { &direct[direct.len().saturating_sub(1)..] } else { aggregated };
+    format!("{} ORDER BY {}", direct.join(", "), aggregated.join(", ")).trim_start().to_owned()
 }
 
 /// A type's name, qualified unless the search path finds it.

@@ -98,9 +98,9 @@ fn user_type_rows(reading: &Reading<'_>, ty: &UserType) -> [Row; 2] {
         own[26] = Datum::Int4(domain.base.typmod);
         own[27] = Datum::Int4(i32::from(domain.base.is_array));
         own[24] = Datum::Bool(domain.not_null);
-        own.push(domain.default.as_deref().map_or(NULL, text)); // typdefaultbin
         let shown = |stored: &str| text(definition_text::expression(reading.system, &[], stored, Some(domain.base), false).text);
-        own.push(domain.default.as_deref().map_or(NULL, shown));
+        // typdefaultbin, typdefault
+        own.extend(std::iter::repeat_n(domain.default.as_deref().map_or(NULL, shown), 2));
     }
     let mut array = type_row(&array_type(ty, &common));
     own[1] = text(ty.name.as_str());

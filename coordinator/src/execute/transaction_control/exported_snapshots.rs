@@ -1,0 +1,97 @@
+//! `pg_export_snapshot` and SET TRANSACTION SNAPSHOT.
+//!
+//! A snapshot is a timestamp of the oracle, so it means the same on every coordinator. Its identifier contains the timestamp. The exporting session lists
+//! the identifier and holds the snapshot until its transaction ends; an importer accepts only identifiers that a session of the cluster lists.
+
+use common::error::Report;
+use common::ids::Timestamp;
+use common::sqlstate::SqlState;
+use rpc::coordinator_api::{SessionInfo, SessionState};
+
+use crate::coordinator::{ConnectedSession, Coordinator};
+use crate::isolation::{Isolation, Modes};
+use crate::session::Session;
+
+/// How many snapshots one transaction may export.
+const EXPORTS_MAX: usize = 10_000;
+/// Bits of an identifier's last part: the modes of the exporting transaction.
+const SERIALIZABLE: u8 = 1;
+const READ_ONLY: u8 = 2;
+
+/// The transaction that a statement runs in, as far as an export needs it.
+pub struct Exporter {
+    /// `None` under READ COMMITTED.
+    pub snapshot: Option<Timestamp>,
+    pub modes: Modes,
+    pub is_nested: bool,
+}
+
+/// Returns the identifier: `timestamp-session-number-modes`, all hexadecimal.
+pub async fn export(coordinator: &Coordinator, session: &ConnectedSession, exporter: Option<&Exporter>) -> Result<String, Report> {
+    if exporter.is_some_and(|exporter| exporter.is_nested) {
+        return Err(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, "cannot export a snapshot from a subtransaction"));
+    }
+    let snapshot = coordinator.snapshots.keep(match exporter.and_then(|exporter| exporter.snapshot) {
+        Some(at) => at,
+        None => coordinator.timestamp().await?,
+    });
+    let bit = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
+    let modes = exporter.map(|exporter| exporter.modes);
+    let modes = modes.map_or(0, |modes| bit(modes.isolation == Isolation::Serializable, SERIALIZABLE) | bit(modes.read_only, READ_ONLY));
+    let mut exported = session.exported_snapshots.lock();
+    if exported.len() >= EXPORTS_MAX {
+        return Err(Report::new(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("a transaction can export at most {EXPORTS_MAX} snapshots")));
+    }
+    let identifier = format!("{:016X}-{:08X}-{:X}-{modes:X}", snapshot.at().0, session.pid, exported.len() + 1);
+    // Outside of a block the transaction ends with this statement.
+    if exporter.is_some() {
+        exported.push((identifier.clone(), snapshot));
+    }
+    Ok(identifier)
+}
+
+/// SET TRANSACTION SNAPSHOT.
+pub(super) async fn import(session: &mut Session, identifier: &str) -> Result<(), Report> {
+    let unsupported = |message: &str| Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    if !session.transaction.is_explicit() {
+        session.notices.push(Report::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, "SET TRANSACTION can only be used in transaction blocks"));
+    }
+    if !session.transaction.is_fresh() {
+        return Err(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, "SET TRANSACTION SNAPSHOT must be called before any query"));
+    }
+    let modes = session.modes();
+    if !modes.isolation.keeps_snapshot() {
+        return unsupported("a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ");
+    }
+    let invalid = || Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid snapshot identifier: \"{identifier}\""));
+    let (at, source_modes) = parse(identifier).ok_or_else(invalid)?;
+    if exporting_session(session, identifier).await.ok_or_else(invalid)?.database != session.connected.database {
+        return unsupported("cannot import a snapshot from a different database");
+    }
+    if modes.isolation == Isolation::Serializable {
+        if source_modes & SERIALIZABLE == 0 {
+            return unsupported("a serializable transaction cannot import a snapshot from a non-serializable transaction");
+        }
+        if source_modes & READ_ONLY != 0 && !modes.read_only {
+            return unsupported("a non-read-only serializable transaction cannot import a snapshot from a read-only transaction");
+        }
+        if modes.read_only && modes.deferrable {
+            return unsupported("a snapshot-importing transaction must not be READ ONLY DEFERRABLE");
+        }
+    }
+    let snapshot = session.coordinator.snapshots.keep(at);
+    session.transaction.import_snapshot(snapshot);
+    Ok(())
+}
+
+fn parse(identifier: &str) -> Option<(Timestamp, u8)> {
+    let (at, modes) = (identifier.split_once('-')?.0, identifier.rsplit_once('-')?.1);
+    Some((Timestamp(u64::from_str_radix(at, 16).ok()?), u8::from_str_radix(modes, 16).ok()?))
+}
+
+async fn exporting_session(session: &Session, identifier: &str) -> Option<SessionInfo> {
+    let lists_it = |other: &SessionInfo| {
+        other.state != SessionState::IdleInFailedTransaction && other.exported_snapshots.iter().any(|listed| listed == identifier)
+    };
+    session.coordinator.all_sessions().await.into_iter().find(lists_it)
+}
