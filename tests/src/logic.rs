@@ -10,10 +10,12 @@
 //! - `\notices` in place of a statement gives the notices since the last one that asked, a line each.
 //! - `\position` in place of a statement gives the place in the text that the last error named.
 //! - `onlyif partita` and `skipif partita` (or `postgresql`) before a record: for what one of the two has alone.
+//! - A line `# no dump: REASON` exempts the file from being dumped and restored after it has run ([`dump`]).
 //!
 //! Files are written with `UPDATE=1`: then PostgreSQL's answers are put into them.
 
 mod column_kind;
+pub mod dump;
 mod update;
 
 use std::path::Path;

@@ -2,6 +2,8 @@
 //!
 //! `postgresql::FILE`, `workers_1::FILE`, `workers_3::FILE`; files under `slt/partita` have no PostgreSQL. Each run gets an empty database: a new one
 //! in a shared PostgreSQL, a new process of Partita. A table without a clause has one partition on one worker, and 16 on three (but see [`NOT_SPREAD`]).
+//! On three workers, what the file leaves in its database must then survive pg_dump and psql ([`tests::logic::dump`]): the files of [`DEFINING`], and all
+//! with `PARTITA_DUMP_ALL=1`.
 //!
 //! The files of SQLite's corpus ([`tests::sqlite_corpus`]), where they are there, are `workers_1::sqlite/FILE` and `workers_3::sqlite/FILE`.
 //!
@@ -16,7 +18,7 @@ use std::process::ExitCode;
 
 use libtest_mimic::{Arguments, Failed, Trial};
 use tests::client::Address;
-use tests::logic::{Engine, run_file, update_file};
+use tests::logic::{Engine, dump, run_file, update_file};
 use tests::partita::Partita;
 use tests::pending::{Pending, pending};
 use tests::postgres::Postgres;
@@ -24,6 +26,10 @@ use tests::sqlite_corpus;
 
 /// How many workers Partita has.
 const WORKERS: [u32; 2] = [1, 3];
+/// The target whose database is dumped and restored after each file.
+const DUMPED: u32 = 3;
+/// The directories that are dumped without `PARTITA_DUMP_ALL`: each dump costs a debug build three seconds.
+const DEFINING: [&str; 6] = [PARTITA_ONLY, "ddl", "partitions", "roles", "routines", "system"];
 /// The directory of what PostgreSQL does not have.
 const PARTITA_ONLY: &str = "partita/";
 
@@ -119,7 +125,18 @@ fn passed(differences: &[String]) -> Result<(), Failed> {
 }
 
 fn run_on_partita(path: &Path, workers: u32) -> Result<Vec<String>, String> {
-    on_partita(workers, |address| Ok(run_file(path, address, engine(path, workers))))
+    on_partita(workers, |address| {
+        let differences = run_file(path, address, engine(path, workers));
+        if is_dumped(path, workers) {
+            dump::round_trip(address).map_err(|error| format!("{}\n{error}", differences.join("\n")))?;
+        }
+        Ok(differences)
+    })
+}
+
+fn is_dumped(path: &Path, workers: u32) -> bool {
+    let defines = path.parent().is_some_and(|directory| DEFINING.iter().any(|name| directory.ends_with(name)));
+    workers == DUMPED && (defines || std::env::var_os("PARTITA_DUMP_ALL").is_some()) && !dump::is_exempt(path)
 }
 
 /// Several workers share each table.
