@@ -21,7 +21,7 @@ pub(crate) async fn first_text(session: &mut Session, text: &str) -> Result<Opti
 
 /// All rows of a query, as values of these types.
 pub(crate) async fn rows_of(session: &mut Session, text: &str, types: &[SqlType]) -> Result<Vec<Vec<Datum>>, Report> {
-    let parsed = sql::parse::parse_statements(text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
+    let parsed = sql::parse::parse_generated(text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
     // What is looked up here is not shown to anybody.
     let prepared = definer::prepare_as_server(session, &parsed, Vec::new())?;
     let before = std::mem::replace(&mut session.wants_batches, true);

@@ -345,7 +345,7 @@ pub enum BoundStatement {
     },
     /// DECLARE, FETCH, MOVE, CLOSE.
     Cursor(Box<BoundCursor>),
-    /// VACUUM and its like: the command tag.
+    /// The command tag of [`crate::parse::ParsedStatement::maintenance`].
     Maintenance(&'static str),
     /// DDL that the parser does not know.
     Object(std::sync::Arc<crate::object_syntax::ObjectStatement>),

@@ -5,6 +5,7 @@
 //!   [`role_syntax`], [`grant_syntax`], [`policy_syntax`]: roles, owners, privileges.
 //!   [`routine_syntax`]: functions, procedures, DO.
 //!   [`table_syntax`]: forms of CREATE TABLE. [`type_syntax`]: ALTER TYPE. [`trigger_syntax`]: triggers. [`sequence_syntax`], [`statistics_syntax`]: theirs.
+//!   [`maintenance_syntax`]: VACUUM, REINDEX and their like. `markers`: what keeps the parser's own names out of a client's text.
 //!   `spellings`: rarer words, and clauses that say nothing new. `other_dialects`: what the parser takes and PostgreSQL refuses.
 //! - [`schema`]: what the binder asks of a catalog ([`schema::CatalogView`]).
 //! - [`pinning`]: definitions that mean the same to every session.
@@ -39,6 +40,8 @@ pub mod grant_syntax;
 pub mod inheritance_syntax;
 mod insert_syntax;
 pub mod literals;
+pub mod maintenance_syntax;
+mod markers;
 pub mod names;
 mod nesting;
 mod number_tokens;

@@ -10,6 +10,7 @@ use crate::alter_table_syntax::{self, AlterTable};
 use crate::role_syntax::RoleStatement;
 use crate::sequence_syntax::{self, SequenceOptions};
 use crate::statistics_syntax::StatisticsStatement;
+use crate::token_cursor::written;
 use crate::trigger_syntax::{self, TriggerStatement};
 use crate::type_syntax::{self, AttributeChange};
 
@@ -143,18 +144,19 @@ fn schema_with_elements(parser: &mut Parser<'_>) -> ObjectStatement {
     let mut texts: Vec<String> = Vec::new();
     let mut depth = 0_usize;
     loop {
-        let token = parser.next_token().token;
-        match &token {
+        let next = parser.next_token();
+        let token = &next.token;
+        match token {
             Token::EOF | Token::SemiColon => break,
             Token::LParen => depth += 1,
             Token::RParen => depth = depth.saturating_sub(1),
             _ => {}
         }
         let begins = depth == 0
-            && matches!(&token, Token::Word(word) if word.quote_style.is_none() && matches!(word.keyword, Keyword::CREATE | Keyword::GRANT));
+            && matches!(token, Token::Word(word) if word.quote_style.is_none() && matches!(word.keyword, Keyword::CREATE | Keyword::GRANT));
         match texts.last_mut() {
-            Some(text) if !begins => text.push_str(&format!(" {token}")),
-            _ => texts.push(token.to_string()),
+            Some(text) if !begins => text.push_str(&format!(" {}", written(&next))),
+            _ => texts.push(written(&next)),
         }
     }
     ObjectStatement::SchemaWithElements { schema: texts.remove(0), elements: texts }

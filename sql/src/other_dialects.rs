@@ -155,8 +155,11 @@ fn of_statement(statement: &Statement) -> Option<Place> {
         }
         Statement::Merge(merge) if merge.clauses.is_empty() => Some(Place::Behind(merge.on.span().end, 0)),
         Statement::Merge(merge) => refused(merge.output.is_some(), "returning"),
-        Statement::Truncate(truncate) => refused(truncate.if_exists, "exists"),
-        Statement::Drop { purge, .. } => refused(*purge, "purge"),
+        Statement::Truncate(truncate) => refused(truncate.if_exists, "exists").or(refused(truncate.partitions.is_some(), "partition")),
+        Statement::Drop { purge, table, .. } => refused(*purge, "purge").or(refused(table.is_some(), "on")),
+        Statement::CreateSchema { with, options, clone, .. } => {
+            refused(with.is_some(), "with").or(refused(options.is_some(), "options")).or(refused(clone.is_some(), "clone"))
+        }
         Statement::StartTransaction { transaction, .. } => refused(matches!(transaction, Some(BeginTransactionKind::Tran)), "tran"),
         Statement::CreateTable(create) => of_table(create),
         Statement::CreateIndex(create) => of_index(create),
@@ -213,18 +216,32 @@ fn of_index(create: &CreateIndex) -> Option<Place> {
     })
 }
 
-/// Refuses what the parser passes over without a trace in its tree: `a int AUTO_INCREMENT`.
+/// Refuses what the parser passes over in a table's definition: `a int AUTO_INCREMENT`, `CHECK (…) NOT ENFORCED`.
 pub(crate) fn refuse_tokens(tokens: &[TokenWithSpan], source: &str) -> Result<(), Report> {
     let is = |token: &TokenWithSpan, words: &[&str]| matches!(&token.token, Token::Word(word) if word.quote_style.is_none() && words.iter().any(|w| word.value.eq_ignore_ascii_case(w)));
     let mut significant = tokens.iter().filter(|t| !matches!(t.token, Token::Whitespace(_)));
     let mut head = significant.clone().take(4);
-    if !head.next().is_some_and(|first| is(first, &["create"])) || !head.any(|word| is(word, &["table"])) {
+    if !head.next().is_some_and(|first| is(first, &["create", "alter"])) || !head.any(|word| is(word, &["table"])) {
         return Ok(());
     }
     let Some(mut before) = significant.next() else { return Ok(()) };
+    let creates = is(before, &["create"]);
+    // ENFORCED follows a constraint, which is not inside of an expression's parentheses or in a query.
+    let (mut depth, mut has_constraint) = (0_usize, false);
     for token in significant {
+        match token.token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        let is_outside = depth == usize::from(creates);
+        has_constraint =
+            has_constraint && !(is_outside && token.token == Token::Comma) || is(token, &["check", "unique", "primary", "references"]);
+        if is_outside && has_constraint && is(token, &["enforced"]) && (before.token == Token::RParen || is(before, &["not"])) {
+            return Err(near(token, source));
+        }
         let names_something = matches!(before.token, Token::LParen | Token::Comma | Token::Period) || is(before, &["constraint", "table"]);
-        if !names_something && is(token, &["auto_increment", "autoincrement"]) {
+        if creates && !names_something && is(token, &["auto_increment", "autoincrement"]) {
             return Err(near(token, source));
         }
         before = token;

@@ -1,7 +1,10 @@
 //! Text to syntax trees, with PostgreSQL's syntax errors.
 //!
 //! A text is tokenised once and cut at its semicolons; each piece is held against the grammar ([`crate::grammar`]) and parsed for itself. What `sqlparser` does not know is taken out of the
-//! token list before: the partition clause of Partita ([`crate::partition_clause`]), and maintenance commands.
+//! token list before: the partition clause of Partita ([`crate::partition_clause`]).
+//!
+//! [`parse_statements`] and [`parse_type`] are for what a client has written. Only [`parse_generated`] and [`parse_expression`], which are for stored
+//! definitions and printed trees, accept the markers of [`crate::markers`].
 
 use std::sync::Arc;
 
@@ -25,6 +28,8 @@ use crate::foreign_key_syntax;
 use crate::grammar;
 use crate::inheritance_syntax;
 use crate::insert_syntax;
+use crate::maintenance_syntax::{self, MaintenanceStatement};
+use crate::markers;
 use crate::names::Names;
 use crate::nesting;
 use crate::number_tokens;
@@ -59,7 +64,7 @@ const COMMENTS_MAX: usize = 100;
 #[derive(Clone, Debug)]
 pub enum Syntax {
     Statement(Arc<Statement>),
-    /// VACUUM, ANALYZE, CHECKPOINT, REINDEX, CLUSTER: Partita does on its own what they ask for. The command tag.
+    /// The command tag of [`ParsedStatement::maintenance`].
     Maintenance(&'static str),
     /// A statement about a schema object that the parser does not know.
     Object(Arc<ObjectStatement>),
@@ -88,6 +93,8 @@ pub struct ParsedStatement {
     pub is_own: bool,
     /// The options and the condition of a COPY.
     pub copy: Option<Arc<CopyClauses>>,
+    /// What VACUUM, ANALYZE, CHECKPOINT, REINDEX or CLUSTER asks for.
+    pub maintenance: Option<Arc<MaintenanceStatement>>,
     /// Names that were too long: told when the statement is.
     pub notices: Arc<[Report]>,
 }
@@ -104,6 +111,7 @@ impl ParsedStatement {
             names: None,
             is_own: false,
             copy: None,
+            maintenance: None,
             notices: Arc::default(),
         }
     }
@@ -149,6 +157,15 @@ impl ParsedStatement {
 
 /// Parses a text of statements, separated by semicolons. Empty statements between semicolons are left out; a text without any statement gives none.
 pub fn parse_statements(text: &str) -> Result<Vec<ParsedStatement>, Report> {
+    statements_of(text, true)
+}
+
+/// The same for a text that the server has stored or put together, which may have markers.
+pub fn parse_generated(text: &str) -> Result<Vec<ParsedStatement>, Report> {
+    statements_of(text, false)
+}
+
+fn statements_of(text: &str, is_from_client: bool) -> Result<Vec<ParsedStatement>, Report> {
     if text.contains('\0') {
         return Err(Report::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for encoding \"UTF8\": 0x00"));
     }
@@ -169,7 +186,12 @@ pub fn parse_statements(text: &str) -> Result<Vec<ParsedStatement>, Report> {
             return Err(at_semicolon(first, &source, end));
         }
         nesting::refuse_long_chains(piece)?;
-        statements.push(parse_piece(piece.to_vec(), own.into(), &source).map_err(|error| at_semicolon(error, &source, end))?);
+        let mut piece = piece.to_vec();
+        if is_from_client {
+            markers::check(&mut piece, text)?;
+        }
+        markers::make_printable(&mut piece);
+        statements.push(parse_piece(piece, own.into(), &source).map_err(|error| at_semicolon(error, &source, end))?);
     }
     if let Some(first) = statements.first_mut().filter(|_| !notices.is_empty()) {
         first.notices = notices.into();
@@ -187,10 +209,12 @@ fn at_semicolon(error: Report, source: &str, end: usize) -> Report {
     Report::new(SqlState::SYNTAX_ERROR, "syntax error at or near \";\"").at(char_position(source, at))
 }
 
-/// Parses one expression by itself.
+/// Parses one expression that the server has stored or printed.
 pub fn parse_expression(text: &str) -> Result<Expr, Report> {
+    let mut tokens = tokenize(text)?;
+    markers::make_printable(&mut tokens);
     let dialect = PartitaDialect::default();
-    let mut parser = Parser::new(&dialect).with_recursion_limit(NESTING_MAX).with_tokens_with_locations(tokenize(text)?);
+    let mut parser = Parser::new(&dialect).with_recursion_limit(NESTING_MAX).with_tokens_with_locations(tokens);
     let expr = parser.parse_expr().map_err(|e| syntax_error(e, text))?;
     match parser.peek_token().token {
         Token::EOF => Ok(expr),
@@ -201,6 +225,7 @@ pub fn parse_expression(text: &str) -> Result<Expr, Report> {
 /// Parses the name of a type.
 pub fn parse_type(text: &str) -> Result<DataType, Report> {
     let mut tokens = tokenize(text)?;
+    markers::check(&mut tokens, text)?;
     nesting::refuse_long_type(&tokens)?;
     spellings::normalise(&mut tokens)?;
     parse_whole(tokens, text, |parser| parser.parse_data_type())
@@ -271,7 +296,7 @@ const NAME_BYTES_MAX: usize = 63;
 
 /// Cuts a name that is too long; what the parser's own names carry has no end.
 fn cut_name(name: &mut String) -> Option<Report> {
-    if name.len() <= NAME_BYTES_MAX || name.starts_with(|first: char| first.is_control()) {
+    if name.len() <= NAME_BYTES_MAX || name.starts_with(common::ids::REFERENCE) {
         return None;
     }
     let whole = name.clone();
@@ -303,7 +328,7 @@ fn parse_piece(mut tokens: Vec<TokenWithSpan>, text: Arc<str>, source: &Arc<str>
     let parsed = |syntax, partitioning| {
         let (text, source, copy) = (Arc::clone(&text), Arc::clone(source), copy.clone());
         let notices = Arc::default();
-        ParsedStatement { text, source, syntax, partitioning, deferrable, names: None, is_own: false, copy, notices }
+        ParsedStatement { text, source, syntax, partitioning, deferrable, names: None, is_own: false, copy, maintenance: None, notices }
     };
     if role_syntax::begins(&tokens) {
         let statement = Box::new(parse_whole(tokens, source, role_syntax::parse)?);
@@ -316,8 +341,10 @@ fn parse_piece(mut tokens: Vec<TokenWithSpan>, text: Arc<str>, source: &Arc<str>
     if routine_syntax::begins(&tokens) {
         return Ok(parsed(Syntax::Routine(Arc::new(parse_whole(tokens, source, routine_syntax::parse)?)), None));
     }
-    if let Some(tag) = maintenance(&tokens, source)? {
-        return Ok(parsed(Syntax::Maintenance(tag), None));
+    if maintenance_syntax::begins(&tokens) {
+        let statement = parse_whole(tokens, source, maintenance_syntax::parse)?;
+        let tagged = parsed(Syntax::Maintenance(statement.tag()), None);
+        return Ok(ParsedStatement { maintenance: Some(Arc::new(statement)), ..tagged });
     }
     if let Some(statement) = transaction_syntax::two_phase(&tokens) {
         return Ok(parsed(Syntax::TwoPhase(statement), None));
@@ -374,30 +401,6 @@ fn parse_whole<T>(
     match parser.peek_token() {
         next if next.token == Token::EOF => Ok(statement),
         next => Err(near(&next, source)),
-    }
-}
-
-/// The command tag of a maintenance command.
-fn maintenance(tokens: &[TokenWithSpan], source: &str) -> Result<Option<&'static str>, Report> {
-    let mut significant = tokens.iter().filter(|t| !matches!(t.token, Token::Whitespace(_)));
-    let Some(Token::Word(word)) = significant.next().map(|first| &first.token) else { return Ok(None) };
-    let tag = match word.value.to_ascii_uppercase().as_str() {
-        "VACUUM" => "VACUUM",
-        "ANALYZE" | "ANALYSE" => "ANALYZE",
-        "CHECKPOINT" => "CHECKPOINT",
-        "REINDEX" => return Ok(Some("REINDEX")),
-        "CLUSTER" => "CLUSTER",
-        _ => return Ok(None),
-    };
-    // Behind these words stand options and names of tables.
-    let names_nothing = |token: &&TokenWithSpan| match &token.token {
-        Token::Word(word) => word.quote_style.is_none() && matches!(word.keyword, Keyword::TABLE | Keyword::INTO | Keyword::FROM),
-        Token::SingleQuotedString(_) | Token::Number(..) => true,
-        _ => false,
-    };
-    match significant.next().filter(names_nothing) {
-        Some(token) => Err(near(token, source)),
-        None => Ok(Some(tag)),
     }
 }
 

@@ -1,5 +1,5 @@
 //! Syntax that the parser does not know, said in other tokens before it is parsed. What has no other words gets names that begin with `\u{1}`, which no
-//! text can hold; the binder knows them.
+//! client can write ([`crate::markers`]); the binder knows them.
 
 use common::error::Report;
 use sqlparser::keywords::Keyword;

@@ -14,7 +14,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> {
     }
     for at in (0..tokens.len()).rev() {
         if let Token::NationalStringLiteral(text) = &tokens[at].token {
-            let typed = [Token::make_word("bpchar", None), Token::SingleQuotedString(text.clone())];
+            let typed = [Token::make_word("bpchar", None), crate::markers::string_token(text.clone())];
             Words::from(tokens, at).replace(0, 0, typed);
         }
         if let Token::Word(word) = &tokens[at].token

@@ -13,6 +13,9 @@ pub(crate) fn significant(tokens: &[TokenWithSpan]) -> impl Iterator<Item = (usi
 /// A text that is read as that token again.
 pub(crate) fn written(token: &TokenWithSpan) -> String {
     match &token.token {
+        Token::EscapedStringLiteral(text) if text.contains(common::ids::REFERENCE) => {
+            sqlparser::ast::Value::EscapedStringLiteral(text.clone()).to_string()
+        }
         Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => types::quoting::quote_literal(text),
         Token::Word(word) if word.quote_style.is_some() => format!("\"{}\"", word.value.replace('"', "\"\"")),
         other => other.to_string(),

@@ -4,6 +4,7 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::markers;
 use crate::parse::{near, position_of};
 
 /// Decodes strings and identifiers with Unicode escapes.
@@ -18,8 +19,10 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result
                 Some(begins) => report.at(begins + 3 + chars),
                 None => report,
             })?;
-            let token = if is_name { Token::make_word(&text, Some('"')) } else { Token::SingleQuotedString(text) };
+            let token = if is_name { Token::make_word(&text, Some('"')) } else { markers::string_token(text) };
             tokens[kept] = TokenWithSpan { token, span };
+            // The server never writes its markers as escapes.
+            markers::refuse_name(&tokens[kept], source)?;
             at = end;
         } else {
             tokens.swap(kept, at);

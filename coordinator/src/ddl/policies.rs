@@ -10,7 +10,7 @@ use catalog::state::CatalogState;
 use common::error::{Report, Severity};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use sql::parse::{Syntax, parse_statements};
+use sql::parse::{Syntax, parse_generated};
 use sql::policy_syntax::{PolicyClauses, PolicyStatement};
 use sql::role_syntax::RoleName;
 use sqlparser::ast::{Expr, ObjectName, Statement};
@@ -54,7 +54,11 @@ pub(super) fn readers(state: &CatalogState, relation: Oid, column: Option<i16>) 
     let needs = |used: &ViewUse| used.relation == relation && column.is_none_or(|column| used.needed.contains(&column));
     let reads = |query: &Option<ViewQuery>| query.iter().flat_map(|query| &query.uses).any(needs);
     let is_other = |policy: &Policy| column.is_some() || policy.table != relation;
-    state.policies().filter(|policy| is_other(policy) && (reads(&policy.using) || reads(&policy.check))).cloned().collect()
+    state
+        .policies_mentioning(relation)
+        .filter(|policy| is_other(policy) && (reads(&policy.using) || reads(&policy.check)))
+        .cloned()
+        .collect()
 }
 
 /// `policy p on table t`
@@ -154,7 +158,7 @@ fn fill(work: &mut Work<'_>, policy: &mut Policy, table: &ObjectName, clauses: &
 
 /// The condition as the query whose condition it is.
 fn stored(work: &Work<'_>, table: &ObjectName, condition: &Expr) -> Result<ViewQuery, Report> {
-    let parsed = parse_statements(&format!("SELECT 1 FROM {table} WHERE {condition}"))?.pop();
+    let parsed = parse_generated(&format!("SELECT 1 FROM {table} WHERE {condition}"))?.pop();
     let parsed = parsed.ok_or_else(|| Report::internal("a policy's condition is empty"))?;
     // Binding it tells what is wrong with it.
     work.session.prepare(&parsed, Vec::new()).map_err(|error| {

@@ -66,7 +66,8 @@ pub(super) async fn rewrite(
     Ok(count)
 }
 
-async fn propose_now(session: &Session, changes: &[Change]) -> Result<(), Report> {
+/// Proposes changes that hold whatever else has changed in the catalog, because what they concern is locked.
+pub(super) async fn propose_now(session: &Session, changes: &[Change]) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
         let base = session.state().version();
         if propose(session, base, changes).await?.is_some() {
@@ -164,7 +165,7 @@ async fn fill(session: &mut Session, old: &Table, hidden: &Table, rewrite: &Rewr
     let own = || format!("SELECT {} FROM ONLY {}", values.join(", "), quoted(old.oid));
     let source = rewrite.source.clone().unwrap_or_else(own);
     let text = format!("INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE {source}", quoted(hidden.oid), names.join(", "));
-    let parsed = sql::parse::parse_statements(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?.own();
+    let parsed = sql::parse::parse_generated(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?.own();
     // The table's own rows are all there, whatever its owner may see of them.
     let insert = match rewrite.source {
         Some(_) => session.prepare(&parsed, Vec::new())?,

@@ -20,7 +20,7 @@ use super::scope::{Scope, ScopeColumn, ScopeTable};
 use super::updatable_view::ViewTarget;
 use crate::bound::{ConflictAction, OnConflict};
 use crate::error::{BindError, Result};
-use crate::parse::{Syntax, parse_expression, parse_statements};
+use crate::parse::{Syntax, parse_expression, parse_generated};
 use crate::schema::{RelationInfo, RelationKind, RowPolicy, RowSecurity, ViewInfo};
 
 /// What a condition is for.
@@ -227,7 +227,7 @@ impl Binder<'_> {
 
     fn policy_condition(&self, text: &Arc<ViewInfo>, table: &ScopeTable, info: &RelationInfo, purpose: Purpose) -> Result<Expr> {
         let wrong = || BindError::unsupported("a policy of this form");
-        let parsed = parse_statements(&text.query)?.into_iter().next();
+        let parsed = parse_generated(&text.query)?.into_iter().next();
         let Some(Syntax::Statement(tree)) = parsed.as_ref().map(|parsed| &parsed.syntax) else { return Err(wrong()) };
         let Statement::Query(query) = tree.as_ref() else { return Err(wrong()) };
         let SetExpr::Select(select) = query.body.as_ref() else { return Err(wrong()) };
