@@ -30,6 +30,30 @@ pub struct Accesses {
     pub relations: Vec<Access>,
     /// The functions that users made.
     pub routines: Vec<Oid>,
+    /// Filled only while the query of a view or a policy is bound by itself.
+    pub(crate) dependencies: ColumnDependencies,
+}
+
+/// Which columns a definition depends on. As in PostgreSQL, a whole row depends on none of its columns until a field is selected from it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct ColumnDependencies {
+    /// Named directly, or through `*`, USING or NATURAL.
+    pub(crate) named: BTreeSet<(Oid, i16)>,
+    /// The columns in whole rows, each with the row's type (`None`: anonymous) and its name as a field.
+    pub(crate) in_rows: BTreeSet<(Option<Oid>, String, (Oid, i16))>,
+    /// The fields that are selected from rows of a type; no name stands for all.
+    pub(crate) fields: BTreeSet<(Option<Oid>, Option<String>)>,
+}
+
+impl ColumnDependencies {
+    /// As relation and attnum.
+    pub(crate) fn columns(self) -> BTreeSet<(Oid, i16)> {
+        let Self { mut named, in_rows, fields } = self;
+        let selected =
+            in_rows.into_iter().filter(|(ty, name, _)| fields.contains(&(*ty, None)) || fields.contains(&(*ty, Some(name.clone()))));
+        named.extend(selected.map(|(.., column)| column));
+        named
+    }
 }
 
 impl Accesses {

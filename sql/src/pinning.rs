@@ -7,10 +7,11 @@
 //! What a part means is for the binder to say. So each part that may be concerned is tried in its other forms, and has the one with which the whole is still
 //! bound to the same ([`pinned`]); `'01/02/2024'` stays a text where it is compared with one.
 
+use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
-use common::error::Report;
+use common::error::{Report, SqlError};
 use common::ids::{FIRST_USER_OID, Oid, REFERENCE};
 use common::ranges::RangeKind;
 use common::types::{Scalar, SqlType};
@@ -19,10 +20,12 @@ use sqlparser::ast::{
     ArrayElemTypeDef, BinaryOperator, DataType, Expr, Ident, ObjectName, Query, TableFactor, TypedString, Value, ValueWithSpan, VisitMut,
     VisitorMut,
 };
+use sqlparser::tokenizer::Token;
 use types::format_settings::FormatSettings;
 use types::quoting::quote_ident;
 
 use crate::operator_syntax::{OperatorName, prefixed};
+use crate::parse::{Places, tokenize};
 use crate::schema::{CatalogView, ViewInfo};
 
 /// How often a definition is bound for this at most.
@@ -113,6 +116,15 @@ pub fn pinned_view(query: &Query, view: &ViewInfo, catalog: &dyn CatalogView, se
     })
 }
 
+/// The columns that a view depends on, as relation and attnum.
+///
+/// # Errors
+///
+/// Whatever keeps its query from being bound.
+pub fn columns_used(view: ViewInfo, catalog: &dyn CatalogView, settings: &SessionSettings) -> Result<BTreeSet<(Oid, i16)>, Report> {
+    crate::bind::Binder::columns_used(view, catalog, &settings.for_definition()).map_err(|error| error.report())
+}
+
 /// A type in the text of a definition.
 pub fn type_name(ty: SqlType) -> String {
     match ty.oid() {
@@ -123,19 +135,31 @@ pub fn type_name(ty: SqlType) -> String {
 
 /// Whether the text of a definition names something that a user made: a function, an operator, a type.
 pub fn uses(text: &str, object: Oid) -> bool {
-    text.contains(&format!("\"{}\".", object.reference()))
+    text.contains(&format!("\"{}\".", object.reference())) && used(text).any(|oid| oid == object)
 }
 
 /// What a user made of what the text of a definition names, as often as it names it.
 pub fn used(text: &str) -> impl Iterator<Item = Oid> {
     // Relations stand by themselves, and others before a name.
-    text.split(REFERENCE).skip(1).filter_map(|behind| behind.split_once("\".")?.0.parse().ok().map(Oid))
+    split_at_references(text).into_iter().skip(1).filter_map(|behind| behind.split_once("\".")?.0.parse().ok().map(Oid))
+}
+
+/// The text before the first reference, and what follows the opening quote and the marker of each. The same characters inside of a string are data.
+fn split_at_references(text: &str) -> Vec<&str> {
+    let tokens = if text.contains(REFERENCE) { tokenize(text).unwrap_or_default() } else { Vec::new() };
+    let (mut places, mut parts, mut from) = (Places::new(text), Vec::new(), 0);
+    for token in tokens.iter().filter(|token| matches!(&token.token, Token::Word(word) if word.value.starts_with(REFERENCE))) {
+        let at = places.offset(token.span.start);
+        parts.push(text.get(from..at).unwrap_or_default());
+        from = at + '"'.len_utf8() + REFERENCE.len_utf8();
+    }
+    parts.push(text.get(from..).unwrap_or_default());
+    parts
 }
 
 /// The text with names in the places of references, as far as it can be shown without being understood.
 pub fn readable(text: &str, settings: &SessionSettings) -> String {
-    let mark = format!("\"{REFERENCE}");
-    let mut parts = text.split(&mark);
+    let mut parts = split_at_references(text).into_iter();
     let mut out = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let (number, rest) = part.split_once("\".").unwrap_or((part, ""));

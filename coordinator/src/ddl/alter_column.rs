@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use catalog::changes::Change;
-use catalog::objects::{Column, Enforcement, ForeignKey, Generated, PartitionMethod, Partitioning, Table, View};
+use catalog::objects::{Column, Enforcement, ForeignKey, Generated, Index, IndexScope, PartitionMethod, Partitioning, Table, View};
 use catalog::roles::RoleChange;
 use catalog::state::CatalogState;
 use common::datum::Datum;
@@ -21,7 +21,7 @@ use super::alter_table::{place, redefine};
 use super::definer::{key_schema, row_id};
 use super::definition::{attnum, default_text};
 use super::swap::{Rewrite, rewrite};
-use super::view::described;
+use super::view::{described, needs_column};
 use super::{Surroundings, alter_foreign_key, collations, folded, foreign_key, policies, stored_expression};
 use crate::inner_queries::has_row;
 use crate::session::Session;
@@ -121,7 +121,7 @@ pub(super) async fn set_type(
         Some(name) => collations::of_column(name, ty, &around.settings)?,
         None => ty.domain_collation(),
     };
-    refuse_views(&around, &table, column.attnum)?;
+    refuse_views(session, &around, &table, column.attnum)?;
     let value = new_value(&around, &table, column, ty, using)?;
     let default = column.default.clone().filter(|_| column.generated.is_none());
     if let Some(default) = &default {
@@ -215,17 +215,24 @@ fn new_value(around: &Surroundings, table: &Table, column: &Column, ty: SqlType,
     Ok(own)
 }
 
-fn refuse_views(around: &Surroundings, table: &Table, attnum: i16) -> Result<(), Report> {
+fn refuse_views(session: &Session, around: &Surroundings, table: &Table, attnum: i16) -> Result<(), Report> {
     let column = table.column(attnum).map_or("", |c| c.name.as_str());
     if let Some(policy) = policies::readers(&around.state, table.oid, Some(attnum)).first() {
         return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used in a policy definition")
             .with_detail(format!("{} depends on column \"{column}\"", policies::described(around, policy))));
     }
-    let Some(view) = views_on(around, table, attnum).into_iter().next() else { return Ok(()) };
+    let Some(view) = dependent_views(session, table, attnum).into_iter().next() else { return Ok(()) };
     Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used by a view or rule")
         .with_detail(format!("rule _RETURN on {} depends on column \"{column}\"", described(around, view.oid))))
 }
 
+/// The views that depend on a column.
+fn dependent_views(session: &Session, table: &Table, attnum: i16) -> Vec<Arc<View>> {
+    let views = session.state().views_of(table.oid);
+    views.into_iter().filter(|view| needs_column(session, &view.query, table.oid, attnum)).collect()
+}
+
+/// The views that are stored as depending on a column.
 pub(super) fn views_on(around: &Surroundings, table: &Table, attnum: i16) -> Vec<Arc<View>> {
     let needs = |v: &Arc<View>| v.query.uses.iter().any(|u| u.relation == table.oid && u.needed.contains(&attnum));
     around.state.views_of(table.oid).into_iter().filter(needs).collect()
@@ -253,29 +260,18 @@ pub(super) async fn drop(session: &mut Session, oid: Oid, name: &str, if_exists:
         Err(error) => return Err(error),
     };
     let number = table.columns[at].attnum;
-    let (dependents, changes) = column_dependents(&around, session, &table, at, cascade)?;
+    let changes = column_dependents(&around, session, &table, at, cascade)?;
     if !changes.is_empty() && super::propose(session, around.state.version(), &changes).await?.is_none() {
         return Err(super::too_many_attempts());
     }
     if table.partitioning.key_columns.contains(&number) {
         return drop_key(session, oid, Some(number)).await;
     }
-    redefine(session, oid, |table, around| {
-        let mut more = without_column(table, number, around);
-        more.extend(dependents.iter().map(|v| super::view::dropped_change(&around.state, *v)));
-        Ok(more)
-    })
-    .await
+    redefine(session, oid, |table, around| Ok(without_column(table, number, around))).await
 }
 
-/// The views that go with a column; 2BP01 when there are some and no CASCADE.
-fn column_dependents(
-    around: &Surroundings,
-    session: &mut Session,
-    table: &Table,
-    at: usize,
-    cascade: bool,
-) -> Result<(Vec<Oid>, Vec<Change>), Report> {
+/// The changes that drop what depends on a column; 2BP01 when there are some and no CASCADE.
+fn column_dependents(around: &Surroundings, session: &mut Session, table: &Table, at: usize, cascade: bool) -> Result<Vec<Change>, Report> {
     let column = &table.columns[at];
     let what = format!("column {} of {}", quote_ident(&column.name), described(around, table.oid));
     let (mut lines, mut names, mut views) = (Vec::new(), Vec::new(), Vec::new());
@@ -298,7 +294,7 @@ fn column_dependents(
         lines.push(format!("{trigger} depends on {what}"));
         names.push(trigger);
     }
-    for view in views_on(around, table, column.attnum) {
+    for view in dependent_views(session, table, column.attnum) {
         lines.push(format!("{} depends on {what}", described(around, view.oid)));
         let above = super::view::dependents(&around.state, view.oid);
         for dependent in &above {
@@ -327,7 +323,8 @@ fn column_dependents(
     }
     let mut changes = foreign_key::without(around, &keys)?;
     changes.extend(reading.iter().map(|policy| RoleChange::DropPolicy(policy.oid).into()));
-    Ok((views, changes))
+    changes.extend(views.iter().map(|view| super::view::dropped_change(&around.state, *view)));
+    Ok(changes)
 }
 
 /// Takes a column out of a table whose type goes; one that rows are found by cannot go so.
@@ -355,7 +352,7 @@ fn without_column(table: &mut Table, number: i16, around: &Surroundings) -> Vec<
         !key.columns.contains(&number) && !names_itself
     });
     let indexes = around.state.indexes_of(table);
-    let is_of = |i: &catalog::objects::Index| {
+    let is_of = |i: &Index| {
         let computes = table.column(number).is_some_and(|column| super::index_expression::reads(i, column).unwrap_or(true));
         computes || i.columns.iter().any(|c| c.attnum == number) || i.include.contains(&number)
     };
@@ -376,7 +373,7 @@ fn without_column(table: &mut Table, number: i16, around: &Surroundings) -> Vec<
 /// Takes the primary key from a table, and one of its columns too, if given: the rows get a hidden row id.
 pub(super) async fn drop_key(session: &mut Session, oid: Oid, column: Option<i16>) -> Result<(), Report> {
     let around = Surroundings::of(session);
-    rewrite(session, oid, |_, old| {
+    rewrite(session, oid, |state, old| {
         let mut table = old.clone();
         let key = table.primary_key().map(|k| k.columns.clone()).unwrap_or_default();
         table.uniques.retain(|u| u.enforced_by != Enforcement::TableKey);
@@ -389,7 +386,11 @@ pub(super) async fn drop_key(session: &mut Session, oid: Oid, column: Option<i16
         }
         let number = attnum(table.columns.len())?;
         table.columns.push(row_id(number));
-        let stays = table.partitioning.method == PartitionMethod::Range || sorted(&table.partitioning.columns) != sorted(&key);
+        let is_dropped = |index: &Index| more.iter().any(|change| matches!(change, Change::DropIndex(oid) if *oid == index.oid));
+        // A local unique index holds only as long as equal values are in one partition.
+        let has_local_key = state.indexes_of(old).any(|index| index.unique && index.scope == IndexScope::Local && !is_dropped(index));
+        let stays =
+            has_local_key || table.partitioning.method == PartitionMethod::Range || sorted(&table.partitioning.columns) != sorted(&key);
         if stays && column.is_some_and(|c| table.partitioning.columns.contains(&c)) {
             return Err(Report::unsupported("dropping a column by which a table is cut"));
         }

@@ -16,17 +16,18 @@ use common::types::SqlType;
 use sql::alter_table_syntax::TableAction;
 use sql::bound::BoundStatement;
 use sql::inheritance_syntax::is_only;
-use sql::pinning::pinned_view;
+use sql::pinning::{columns_used, pinned_view};
 use sql::view_syntax::CHECK_OPTION;
 use sqlparser::ast::{
     AlterColumnOperation, AlterTableOperation, CreateView, Expr, Ident, ObjectName, Query, Statement, TableFactor, VisitMut, VisitorMut,
 };
-use sqlparser::tokenizer::{Token, Tokenizer};
 use types::quoting::quote_ident;
 
 use super::alter_relation::has_no;
 use super::definition::{default_text, refuse_pseudo_type};
-use super::{ATTEMPTS_MAX, Ids, Surroundings, folded, foreign_key, policies, propose, split_name, stored_expression, too_many_attempts};
+use super::{
+    ATTEMPTS_MAX, Ids, Surroundings, folded, foreign_key, hints, policies, propose, split_name, stored_expression, too_many_attempts,
+};
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
 use crate::schema_view::query_info;
@@ -128,6 +129,7 @@ pub(super) async fn alter(session: &mut Session, name: &ObjectName, action: &Tab
 
 /// Which columns can be updated; a view that new rows are checked for must be one that they can be written through.
 fn updatable_columns(session: &Session, view: &View, schema: &str) -> Result<Vec<bool>, Report> {
+    hints::check_view_options(&view.options)?;
     let named = view.options.iter().find(|(name, _)| name == CHECK_OPTION);
     if let Some((_, value)) = named.filter(|(_, value)| !matches!(value.as_str(), "local" | "cascaded")) {
         let message = format!("invalid value for enum option \"{CHECK_OPTION}\": {value}");
@@ -200,24 +202,38 @@ fn refuse_recursion(state: &CatalogState, view: &View, query: &ViewQuery) -> Res
 
 /// The query in the form that the catalog keeps: its relations by oid, and nothing that depends on the settings of who reads it.
 pub(super) fn stored_query(session: &Session, around: &Surroundings, query: &Query) -> Result<ViewQuery, Report> {
-    let words = Words::of(&query.to_string());
     let mut query = query.clone();
     stored_expression::with_oids(&mut query, around)?;
-    let mut references =
-        References { around, words: &words, uses: Vec::new(), known: Vec::new(), of_parts: HashMap::new(), is_call: false };
+    let mut references = References { around, uses: Vec::new(), known: Vec::new(), of_parts: HashMap::new(), is_call: false };
     if let ControlFlow::Break(report) = query.visit(&mut references) {
         return Err(report);
     }
     let uses = references.uses;
     let info = query_info(&ViewQuery { text: String::new(), uses: uses.clone() });
     let query = pinned_view(&query, &info, session.view().as_ref(), &around.settings)?;
-    Ok(ViewQuery { text: query.to_string(), uses })
+    Ok(with_needed_columns(session, ViewQuery { text: query.to_string(), uses }))
+}
+
+/// The query with exactly the columns that it depends on; as it is if it cannot be bound now.
+fn with_needed_columns(session: &Session, mut query: ViewQuery) -> ViewQuery {
+    if let Ok(needed) = columns_used(query_info(&query), session.view().as_ref(), &session.expression_settings()) {
+        for used in &mut query.uses {
+            used.needed =
+                used.columns.iter().map(|(attnum, _)| *attnum).filter(|attnum| needed.contains(&(used.relation, *attnum))).collect();
+        }
+    }
+    query
+}
+
+/// Whether a view or a policy depends on a column. The query is bound again, because earlier releases stored a guess from its text.
+pub(super) fn needs_column(session: &Session, query: &ViewQuery, relation: Oid, attnum: i16) -> bool {
+    let query = with_needed_columns(session, query.clone());
+    query.uses.iter().any(|used| used.relation == relation && used.needed.contains(&attnum))
 }
 
 /// Puts oids in the place of relations' names, wherever these do not mean a query of WITH.
 struct References<'a> {
     around: &'a Surroundings,
-    words: &'a Words,
     uses: Vec<ViewUse>,
     /// For each query that is being visited, the innermost last: the names of the WITH queries that its parts see.
     known: Vec<Vec<String>>,
@@ -274,7 +290,7 @@ impl VisitorMut for References<'_> {
                 *name = ObjectName::from(vec![Ident::with_quote('"', oid.reference())]);
                 name.0.splice(0..0, only);
                 if !self.uses.iter().any(|u| u.relation == oid) {
-                    self.uses.push(used(&self.around.state, oid, self.words));
+                    self.uses.push(used(&self.around.state, oid));
                 }
                 ControlFlow::Continue(())
             }
@@ -297,34 +313,8 @@ fn found_relation(around: &Surroundings, name: &ObjectName) -> Result<Option<Oid
     })
 }
 
-/// The names in a query's text.
-struct Words {
-    names: Vec<String>,
-    /// Whether it has a `*` that stands for columns.
-    star: bool,
-}
-
-impl Words {
-    fn of(text: &str) -> Self {
-        let tokens = Tokenizer::new(&sqlparser::dialect::PostgreSqlDialect {}, text).tokenize().unwrap_or_default();
-        let significant: Vec<Token> = tokens.into_iter().filter(|t| !matches!(t, Token::Whitespace(_))).collect();
-        let before_star = |t: &Token| match t {
-            Token::Word(word) => matches!(word.value.to_ascii_uppercase().as_str(), "SELECT" | "DISTINCT" | "ALL"),
-            Token::Comma | Token::Period => true,
-            _ => false,
-        };
-        let star = significant.windows(2).any(|pair| pair[1] == Token::Mul && before_star(&pair[0]));
-        let natural = significant.iter().any(|t| matches!(t, Token::Word(w) if w.value.eq_ignore_ascii_case("natural")));
-        let names = significant.into_iter().filter_map(|t| match t {
-            Token::Word(word) if word.quote_style.is_some() => Some(word.value),
-            Token::Word(word) => Some(word.value.to_ascii_lowercase()),
-            _ => None,
-        });
-        Self { names: names.collect(), star: star || natural }
-    }
-}
-
-fn used(state: &CatalogState, oid: Oid, words: &Words) -> ViewUse {
+/// A relation as it is now, with all columns needed.
+fn used(state: &CatalogState, oid: Oid) -> ViewUse {
     let (name, columns) = if let Some(table) = state.table(oid) {
         (table.name.clone(), table.visible_columns().map(|c| (c.attnum, c.name.clone())).collect())
     } else if let Some(view) = state.view(oid) {
@@ -335,7 +325,7 @@ fn used(state: &CatalogState, oid: Oid, words: &Words) -> ViewUse {
         (named.or(sequence).unwrap_or_default(), system_views::column_names(state, oid))
     };
     let columns: Vec<(i16, String)> = columns;
-    let needed = columns.iter().filter(|(_, name)| words.star || words.names.contains(name)).map(|(attnum, _)| *attnum).collect();
+    let needed = columns.iter().map(|(attnum, _)| *attnum).collect();
     ViewUse { relation: oid, name, columns, needed }
 }
 

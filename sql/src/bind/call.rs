@@ -57,20 +57,20 @@ fn is_built_in(name: &str) -> bool {
         || is_type()
 }
 
-/// `name(row)` is `(row).name` where there is no such function.
-fn field_by_call(name: &str, row: &TypedExpr) -> Result<Option<TypedExpr>> {
-    // Rows become texts by casts that are written as such.
-    let is_cast = matches!(name, "text" | "varchar" | "name" | "bpchar");
-    if !row.ty.scalar.is_row() || row.ty.is_array || resolve::function_exists(name) && !is_cast {
-        return Ok(None);
-    }
-    match resolve::row_field(row, name) {
-        None if is_cast => Err(FunctionError::UndefinedFunction(format!("{name}({})", row.ty.plain_name())).into()),
-        field => Ok(field),
-    }
-}
-
 impl Binder<'_> {
+    /// `name(row)` is `(row).name` where there is no such function.
+    fn field_by_call(&self, name: &str, row: &TypedExpr) -> Result<Option<TypedExpr>> {
+        // Rows become texts by casts that are written as such.
+        let is_cast = matches!(name, "text" | "varchar" | "name" | "bpchar");
+        if !row.ty.scalar.is_row() || row.ty.is_array || resolve::function_exists(name) && !is_cast {
+            return Ok(None);
+        }
+        match resolve::row_field(&self.with_fields_read(row.clone(), Some(name)), name) {
+            None if is_cast => Err(FunctionError::UndefinedFunction(format!("{name}({})", row.ty.plain_name())).into()),
+            field => Ok(field),
+        }
+    }
+
     pub(crate) fn function(&self, function: &Function, env: &Environment<'_>) -> Result<TypedExpr> {
         let routines = self.routines(&function.name)?;
         let (aggregates, routines): (Vec<_>, Vec<_>) = routines.into_iter().partition(|routine| routine.is_aggregate);
@@ -146,7 +146,7 @@ impl Binder<'_> {
             return self.set_in_select(name, args, env);
         }
         if let ([row], false) = (args.as_slice(), variadic)
-            && let Some(field) = field_by_call(name, row)?
+            && let Some(field) = self.field_by_call(name, row)?
         {
             return Ok(field);
         }
@@ -202,7 +202,7 @@ impl Binder<'_> {
             _ => GivenArguments::positional(Vec::new()),
         };
         if let ([only], [], None) = (given.positional.as_slice(), given.named.as_slice(), &function.over) {
-            if let Some(field) = field_by_call(&parts.join("."), only)? {
+            if let Some(field) = self.field_by_call(&parts.join("."), only)? {
                 return Ok(field);
             }
             if let Ok(named) = super::type_name::named_type(&DataType::Custom(function.name.clone(), Vec::new()), &self.settings)

@@ -176,8 +176,8 @@ impl Binder<'_> {
         let entries = match (super::operators::spread_row(tree), self.item_of(tree, env)?) {
             (Some(entries), _) => self.entries(&entries, env)?,
             (None, Some(item)) if !item.is_value => {
-                item.columns.iter().for_each(|column| self.note_read(column));
-                item.columns.iter().map(|column| column.value.clone()).collect()
+                self.note_row_read(item);
+                item.row_columns().map(|column| column.value.clone()).collect()
             }
             (None, _) => {
                 let value = self.expression(tree, env)?;

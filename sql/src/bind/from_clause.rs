@@ -70,6 +70,8 @@ impl Binder<'_> {
                     None => Ok(source),
                     Some(alias) => {
                         let columns: Vec<ScopeColumn> = source.scope.star().cloned().collect();
+                        // The aliases go by position, which would shift if one of these columns were dropped.
+                        columns.iter().take(alias.columns.len()).for_each(|column| self.note_dependency(column));
                         let mut table = ScopeTable { name: folded(&alias.name), columns, ..ScopeTable::default() };
                         rename_scope(&mut table, alias)?;
                         Ok(Source { plan: source.plan, scope: Scope { tables: vec![table] } })
@@ -174,7 +176,7 @@ impl Binder<'_> {
         if let Some(alias) = alias {
             table.name = folded(&alias.name);
             table.schema = None;
-            rename_scope(&mut table, alias)?;
+            rename_scope(&mut table, &self.alias_in_view(&info, alias))?;
         }
         Ok(Source { plan, scope: Scope { tables: vec![table] } })
     }

@@ -109,7 +109,7 @@ impl Binder<'_> {
             match tree {
                 Tree::QualifiedWildcard(name, _) => entries.extend(self.columns_of_item(name, env)?),
                 tree => match super::rows::starred(tree) {
-                    Some(row) => entries.extend(super::rows::fields(&self.expression(&row, env)?)?.into_iter().map(|(_, value)| value)),
+                    Some(row) => entries.extend(super::rows::fields(&self.expanded_row(&row, env)?)?.into_iter().map(|(_, value)| value)),
                     None => entries.push(self.expression(tree, env)?),
                 },
             }

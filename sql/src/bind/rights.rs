@@ -2,9 +2,10 @@
 
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use functions::typed_expr::TypedExpr;
 
 use super::Binder;
-use super::scope::ScopeColumn;
+use super::scope::{ScopeColumn, ScopeTable};
 use super::updatable_view::{ViewChange, ViewTarget};
 use crate::accesses::AccessKind;
 use crate::error::{BindError, Result};
@@ -28,6 +29,42 @@ impl Binder<'_> {
         if let Some((relation, attnum)) = column.origin {
             self.note_use(relation, AccessKind::Select, [attnum]);
         }
+        self.note_dependency(column);
+    }
+
+    /// The row of a FROM item is read as a whole.
+    pub(crate) fn note_row_read(&self, item: &ScopeTable) {
+        for (name, (relation, attnum)) in item.row_columns().filter_map(|column| Some((&column.name, column.origin?))) {
+            self.note_use(relation, AccessKind::Select, [attnum]);
+            if self.is_in_own_definition() {
+                let views = self.views.borrow();
+                // A relation's type calls its fields as the relation calls its columns, whatever the aliases.
+                let used = views.iter().flat_map(|view| &view.uses).find(|used| used.relation == relation && item.row_type.is_some());
+                let field = used.and_then(|used| used.columns.iter().find(|(own, _)| *own == attnum)).map_or(name, |(_, field)| field);
+                let column = (item.row_type.map(|ty| ty.definition().oid), field.clone(), (relation, attnum));
+                self.accesses.borrow_mut().dependencies.in_rows.insert(column);
+            }
+        }
+    }
+
+    /// A field is selected from a row; without a name, all are.
+    pub(crate) fn note_field(&self, row: &TypedExpr, name: Option<&str>) {
+        if self.is_in_own_definition() {
+            let ty = row.ty.row_definition().filter(|ty| !ty.is_anonymous()).map(|ty| ty.oid);
+            self.accesses.borrow_mut().dependencies.fields.insert((ty, name.map(str::to_owned)));
+        }
+    }
+
+    /// The definition that is being bound cannot do without a column.
+    pub(crate) fn note_dependency(&self, column: &ScopeColumn) {
+        if self.is_in_own_definition() {
+            self.accesses.borrow_mut().dependencies.named.extend(column.origin);
+        }
+    }
+
+    /// Whether a definition is bound by itself, and this is its own text and not that of a view or a policy beneath it.
+    fn is_in_own_definition(&self) -> bool {
+        self.views.borrow().len() == 1 && self.owners.borrow().is_empty() && self.securing.borrow().is_empty()
     }
 
     /// A relation is written, be it through views: then their owners write what is beneath.

@@ -165,7 +165,8 @@ impl Binder<'_> {
 
     /// `(row).name`: a column, or else what the function of that name makes of the row.
     pub(crate) fn field_or_call(&self, row: TypedExpr, name: &Ident, env: &Environment<'_>) -> Result<TypedExpr> {
-        match super::rows::field(&row, &folded(name)) {
+        let field = folded(name);
+        match super::rows::field(&self.with_fields_read(row.clone(), Some(&field)), &field) {
             Ok(value) => Ok(value),
             Err(error) => self.function_of_row(row, name, env)?.ok_or(error),
         }

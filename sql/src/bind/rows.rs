@@ -69,15 +69,21 @@ impl Binder<'_> {
     fn item_row(&self, name: &str, env: &Environment<'_>, may_miss: bool) -> Result<Option<TypedExpr>> {
         for (depth, level) in std::iter::successors(Some(env), |level| level.outer).enumerate() {
             let Some(item) = level.scope.table(None, name)? else { continue };
-            item.columns.iter().for_each(|column| self.note_read(column));
+            if may_miss {
+                self.note_row_read(item);
+            } else {
+                item.columns.iter().for_each(|column| self.note_read(column));
+            }
             let value = |column: &ScopeColumn| match depth {
                 0 => column.value.clone(),
                 _ => TypedExpr { expr: outer_reference(column, level.scope), ..column.value.clone() },
             };
             let row = match item.columns.as_slice() {
                 [only] if item.is_value => return Ok(Some(value(only))),
-                columns => {
-                    resolve::row_value(columns.iter().map(|column| (column.name.clone(), value(column))).collect(), item.row_type, false)
+                _ => {
+                    let columns: Vec<&ScopeColumn> = if may_miss { item.row_columns().collect() } else { item.columns.iter().collect() };
+                    let ty = item.row_type.filter(|_| columns.len() == item.row_columns().count());
+                    resolve::row_value(columns.into_iter().map(|column| (column.name.clone(), value(column))).collect(), ty, false)
                 }
             };
             if item.optional && may_miss {
@@ -91,6 +97,17 @@ impl Binder<'_> {
             return Ok(Some(row));
         }
         Ok(None)
+    }
+
+    /// The value before `.*`.
+    pub(crate) fn expanded_row(&self, tree: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
+        self.expression(tree, env).map(|row| self.with_fields_read(row, None))
+    }
+
+    /// The row that a field is selected from, or without a name all.
+    pub(crate) fn with_fields_read(&self, row: TypedExpr, name: Option<&str>) -> TypedExpr {
+        self.note_field(&row, name);
+        self.row_as_in_view(&row).unwrap_or(row)
     }
 
     /// The entries of `ROW(…)`, in which `t.*` stands for the columns of a FROM item.
@@ -108,7 +125,7 @@ impl Binder<'_> {
 
     /// `t.*` in a row.
     pub(crate) fn columns_of_item(&self, name: &ObjectName, env: &Environment<'_>) -> Result<Vec<TypedExpr>> {
-        let row = self.starred_item(name, env, false)?;
+        let row = self.with_fields_read(self.starred_item(name, env, false)?, None);
         Ok(match resolve::row_fields(&row) {
             Some(fields) => fields.into_iter().map(|(_, value)| value).collect(),
             // The one value of a function's rows.

@@ -23,6 +23,9 @@ pub(crate) fn folded(ident: &sqlparser::ast::Ident) -> String {
     name
 }
 
+/// What a column is called that its relation got after the view that reads it was created: only the whole row has it.
+pub(crate) const ADDED_LATER: &str = "\u{1}added later";
+
 /// A column that a name may mean.
 #[derive(Clone, Debug)]
 pub(crate) struct ScopeColumn {
@@ -62,6 +65,11 @@ pub(crate) struct ScopeTable {
 impl ScopeTable {
     fn all_columns(&self) -> impl Iterator<Item = &ScopeColumn> {
         self.joined.iter().chain(&self.columns).chain(&self.system)
+    }
+
+    /// The columns of the item's whole row.
+    pub(crate) fn row_columns(&self) -> impl Iterator<Item = &ScopeColumn> {
+        self.columns.iter().chain(self.system.iter().filter(|column| column.name == ADDED_LATER))
     }
 
     /// Whether a column of a plan is one of the item's.

@@ -284,7 +284,7 @@ impl Binder<'_> {
                     }
                 }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(tree), _) => {
-                    outputs.extend(row_outputs(&self.expression(tree, env)?)?);
+                    outputs.extend(row_outputs(&self.expanded_row(tree, env)?)?);
                 }
                 SelectItem::UnnamedExpr(Tree::Identifier(ident)) if ident.value == NO_COLUMN => {}
                 SelectItem::UnnamedExpr(tree) if let Tree::QualifiedWildcard(name, _) = unnested(tree) => {
@@ -293,7 +293,7 @@ impl Binder<'_> {
                 }
                 SelectItem::ExprWithAliases { .. } => return Err(BindError::unsupported("several names for one column")),
                 SelectItem::UnnamedExpr(tree) => match super::rows::starred(tree) {
-                    Some(row) => outputs.extend(row_outputs(&self.expression(&row, env)?)?),
+                    Some(row) => outputs.extend(row_outputs(&self.expanded_row(&row, env)?)?),
                     None => outputs.push(named_by_subquery(self.output(tree, super::output_name::of(tree), env)?)),
                 },
                 SelectItem::ExprWithAlias { expr, alias } => outputs.push(self.output(expr, folded(alias), env)?),
@@ -314,7 +314,8 @@ impl Binder<'_> {
             };
             return Ok(found.columns.iter().map(column).collect());
         }
-        row_outputs(&self.starred_value(name, env)?.ok_or_else(|| self.missing_item(table, env))?)
+        let row = self.starred_value(name, env)?.ok_or_else(|| self.missing_item(table, env))?;
+        row_outputs(&self.with_fields_read(row, None))
     }
 
     fn output(&self, tree: &Tree, name: String, env: &Environment<'_>) -> Result<Output> {

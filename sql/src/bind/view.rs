@@ -1,21 +1,26 @@
 //! Views in FROM: the view's query is bound in the place of its name.
 //!
 //! Its text names relations by oid, and means the columns that they had when the view was made, under the names that they had then
-//! ([`crate::schema::ViewUse`]): what is renamed or added later changes nothing.
+//! ([`crate::schema::ViewUse`]): what is renamed or added later changes nothing, except that a whole row is of the relation's present type.
 
+use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use common::ids::{Oid, REFERENCE};
 use common::sqlstate::SqlState;
-use sqlparser::ast::{ObjectName, Query, Statement};
+use functions::context::{ParameterTypes, SessionSettings};
+use functions::resolve;
+use functions::typed_expr::TypedExpr;
+use sqlparser::ast::{ObjectName, Query, Statement, TableAlias};
 
 use super::Binder;
 use super::from_clause::name_parts;
 use super::relation::Output;
-use super::scope::{ScopeColumn, ScopeTable};
+use super::scope::{ADDED_LATER, ScopeColumn, ScopeTable};
 use crate::error::{BindError, Result};
-use crate::parse::{Syntax, parse_statements};
-use crate::schema::{RelationInfo, ViewInfo};
+use crate::parse::{Syntax, parse_generated};
+use crate::schema::{CatalogView, RelationInfo, ViewInfo};
 
 /// How deep views may stand in views.
 const NESTING_MAX: usize = 64;
@@ -69,19 +74,55 @@ impl Binder<'_> {
         }
         let place = |at: &usize| used.columns.iter().position(|(attnum, _)| info.columns[*at].attnum == *attnum);
         table.primary_key = table.primary_key.iter().filter_map(place).collect();
-        if columns.len() != table.columns.len() {
-            // The type has columns that the view does not know.
-            table.row_type = None;
+        if table.row_type.is_some() {
+            let all = info.columns.iter().zip(&table.columns);
+            let later = all.filter(|(known, _)| used.columns.iter().all(|(attnum, _)| *attnum != known.attnum));
+            table.system.extend(later.map(|(_, column)| ScopeColumn { name: ADDED_LATER.to_owned(), ..column.clone() }));
         }
         table.columns = columns;
         Ok(())
+    }
+
+    /// A relation's row with the fields that it had when the view was created, if it has others now.
+    pub(crate) fn row_as_in_view(&self, row: &TypedExpr) -> Option<TypedExpr> {
+        let (views, definition) = (self.views.borrow(), row.ty.row_definition()?);
+        let is_of_type = |relation: Oid| self.settings.types.of_relation(relation).is_some_and(|ty| ty.oid == definition.oid);
+        let used = views.last()?.uses.iter().find(|used| is_of_type(used.relation))?;
+        if definition.visible().map(|(_, field)| &field.name).eq(used.columns.iter().map(|(_, name)| name)) {
+            return None;
+        }
+        let field = |(attnum, name): &(i16, String)| {
+            let present = definition.attributes.get(usize::try_from(attnum - 1).ok()?).filter(|field| !field.dropped)?;
+            Some((name.clone(), resolve::row_field(row, &present.name)?))
+        };
+        Some(resolve::row_value(used.columns.iter().filter_map(field).collect(), None, false))
+    }
+
+    /// A relation's alias without the names of columns that were dropped after the view was created.
+    pub(crate) fn alias_in_view<'t>(&self, info: &RelationInfo, alias: &'t TableAlias) -> Cow<'t, TableAlias> {
+        let views = self.views.borrow();
+        let used = views.last().filter(|_| !alias.columns.is_empty()).and_then(|view| view.uses.iter().find(|u| u.relation == info.oid));
+        let Some(used) = used else { return Cow::Borrowed(alias) };
+        let is_dropped = |at: usize| used.columns.get(at).is_some_and(|(attnum, _)| info.columns.iter().all(|c| c.attnum != *attnum));
+        let columns = alias.columns.iter().enumerate().filter(|(at, _)| !is_dropped(*at)).map(|(_, column)| column.clone());
+        Cow::Owned(TableAlias { columns: columns.collect(), ..alias.clone() })
+    }
+
+    /// See [`crate::pinning::columns_used`].
+    pub(crate) fn columns_used(view: ViewInfo, catalog: &dyn CatalogView, settings: &SessionSettings) -> Result<BTreeSet<(Oid, i16)>> {
+        let query = query_of(&view)?;
+        let parameters = ParameterTypes::default();
+        let binder = Binder::new(catalog, settings, &parameters, "");
+        binder.views.borrow_mut().push(Arc::new(view));
+        binder.query(&query, None, None)?;
+        Ok(binder.accesses.take().dependencies.columns())
     }
 }
 
 /// The query that a view shows.
 pub(crate) fn query_of(view: &ViewInfo) -> Result<Box<Query>> {
     let no_query = || BindError::unsupported("a view of something that is no query");
-    let parsed = parse_statements(&view.query)?.into_iter().next().ok_or_else(no_query)?;
+    let parsed = parse_generated(&view.query)?.into_iter().next().ok_or_else(no_query)?;
     let Syntax::Statement(tree) = parsed.syntax else { return Err(no_query()) };
     match Arc::unwrap_or_clone(tree) {
         Statement::Query(query) => Ok(query),
