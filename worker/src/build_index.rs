@@ -53,7 +53,7 @@ impl Core {
             return Err(common::error::Report::unsupported("building a global index at a worker").into());
         }
         self.writers.wait_for_version(table.storage, state.version(), OLD_WRITERS_LIMIT).await?;
-        let build = Build { core: self, maker: EntryMaker::new(&table, &index)?, table: table.storage };
+        let build = Build { core: self, maker: EntryMaker::with_pending_columns(&state, &table, &index)?, table: table.storage };
         let mut entries = 0;
         for partition in self.owned(&state, table.storage) {
             let mut from = Some(partition.range.lo.clone());

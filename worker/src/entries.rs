@@ -2,14 +2,15 @@
 
 use bytes::Bytes;
 use catalog::objects::{Index, IndexScope, Table};
+use catalog::state::CatalogState;
 use common::datum::Datum;
-use common::ids::{Oid, PartitionId, RelationId};
+use common::ids::{Oid, PartitionId, RelationId, TransactionId};
 use common::row::{RowReader, encode_row};
 use common::types::{Scalar, SqlType};
 use partition::key::KeySchema;
 use query::stored_expression::IndexedValues;
 
-use crate::error::Result;
+use crate::error::{Result, WorkerError};
 
 /// Bytes of the partition in front of a local index's keys.
 pub(crate) const PARTITION_PREFIX: usize = 8;
@@ -50,11 +51,34 @@ pub(crate) struct EntryMaker {
     read: Vec<bool>,
 }
 
+/// The local indexes that a writer of a table maintains. Indexes that an open transaction has created or dropped count for that transaction alone.
+pub(crate) fn local_makers(state: &CatalogState, table: &Table, writer: Option<TransactionId>) -> Result<Vec<EntryMaker>> {
+    let is_maintained = |index: &Index| {
+        let is_retired = state.pending_tables(table.oid).any(|own| Some(own.transaction) == writer && own.retired.contains(&index.oid));
+        state.creator_of(index.storage).map_or(!is_retired, |creator| Some(creator) == writer)
+    };
+    let local = state.indexes_of(table).filter(|index| index.has_entries() && index.scope == IndexScope::Local);
+    local.filter(|index| is_maintained(index)).map(|index| EntryMaker::with_pending_columns(state, table, index)).collect()
+}
+
 impl EntryMaker {
+    /// For an index that may read columns which its transaction has added and not yet committed.
+    pub(crate) fn with_pending_columns(state: &CatalogState, table: &Table, index: &Index) -> Result<Self> {
+        let pending = state.pending_tables(table.oid).find(|own| Some(own.transaction) == state.creator_of(index.storage));
+        match pending.and_then(|own| own.columns.as_ref()) {
+            Some(columns) => Self::new(&Table { columns: columns.clone(), ..table.clone() }, index),
+            None => Self::new(table, index),
+        }
+    }
+
     pub(crate) fn new(table: &Table, index: &Index) -> Result<Self> {
         let place = |attnum: i16| usize::try_from(attnum - 1).unwrap_or(0);
         let indexed = IndexedValues::new(table, index)?;
         let include: Vec<usize> = index.include.iter().map(|attnum| place(*attnum)).collect();
+        // The feed of an asynchronous index begins again until the transaction that adds such a column has committed.
+        if indexed.places().chain(include.iter().copied()).any(|place| place >= table.columns.len()) {
+            return Err(WorkerError::UnknownIndex(index.oid));
+        }
         let row_types = table.row_types();
         let value_types = std::iter::once(Scalar::Bytea.into()).chain(include.iter().map(|&place| row_types[place])).collect();
         let mut read = Vec::new();

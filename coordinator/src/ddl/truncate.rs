@@ -151,9 +151,18 @@ async fn delete_all(session: &mut Session, truncate: &Truncate) -> Result<Statem
     }
     fire_for_statement(session, &written, true).await?;
     session.ignores_row_events = true;
+    // It removes all rows that there are now, whatever the transaction sees.
+    let snapshot = session.transaction.exchange_snapshot(None);
     let done = delete_from(session, &around, &tables).await;
+    session.transaction.exchange_snapshot(snapshot);
     session.ignores_row_events = false;
     done?;
+    if matches!(truncate.identity, Some(TruncateIdentityOption::Restart)) {
+        session.begin_schema_changes().await?;
+        let state = session.state();
+        let changes: Vec<Change> = tables.iter().flat_map(|table| restarted(&state, table)).collect();
+        super::swap::propose_now(session, &changes).await?;
+    }
     fire_for_statement(session, &written, false).await?;
     Ok(StatementResult::Command("TRUNCATE TABLE".into()))
 }
