@@ -11,15 +11,14 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
-use rpc::worker_api::LockMode;
 use sqlparser::ast::{DropBehavior, DropDomain, ObjectName, ObjectType, SchemaName, Statement};
 use types::quoting::quote_ident;
 
 use super::create_index::with_next_epochs;
 use super::{
-    ATTEMPTS_MAX, Ids, Surroundings, foreign_key, locked_in, own_objects, partition_indexes, propose, split_name, too_many_attempts,
-    user_types,
+    ATTEMPTS_MAX, Ids, Surroundings, foreign_key, own_objects, partition_indexes, propose, split_name, too_many_attempts, user_types,
 };
+use crate::execute::lock_table::lock_to_drop;
 use crate::result::StatementResult;
 use crate::routines::definer;
 use crate::session::Session;
@@ -120,7 +119,10 @@ pub(super) fn refuse_pending(session: &Session, table: &Table, command: &str) ->
 async fn are_locked(session: &mut Session, around: &Surroundings, gone: &[Oid]) -> Result<bool, Report> {
     for table in gone.iter().filter_map(|oid| around.state.table(*oid)) {
         refuse_pending(session, &table, "DROP TABLE")?;
-        if locked_in(session, table.oid, LockMode::AccessExclusive).await?.is_none_or(|now| now != table) {
+        if !session.schema_changes.as_ref().is_some_and(|changes| changes.has_made(&table)) {
+            lock_to_drop(session, &around.state, &table).await?;
+        }
+        if session.state().table(table.oid).is_none_or(|now| now != table) {
             return Ok(false);
         }
     }
@@ -151,7 +153,7 @@ fn used_rows(around: &Surroundings, session: &mut Session, gone: &[Oid], cascade
 pub(super) fn asking(around: &Surroundings, sequence: Oid, gone: &[Oid]) -> Vec<(Table, Vec<String>)> {
     let asks = format!("'{sequence}'::regclass");
     let mut found = Vec::new();
-    for table in around.state.tables().filter(|table| !gone.contains(&table.oid)) {
+    for table in around.state.tables_mentioning(sequence).filter(|table| !gone.contains(&table.oid)) {
         let mut altered = Table::clone(table);
         let mut names = Vec::new();
         for column in altered.columns.iter_mut().filter(|column| column.default.as_deref().is_some_and(|default| default.contains(&asks))) {
@@ -379,7 +381,7 @@ pub(super) fn refuse_system_schema_name(name: &str) -> Result<(), Report> {
 pub(super) async fn create_schema_with(session: &mut Session, schema: &str, elements: &[String]) -> Result<StatementResult, Report> {
     // What others may need comes first.
     const KINDS: [&str; 6] = ["SEQUENCE", "TABLE", "VIEW", "INDEX", "TRIGGER", "GRANT"];
-    let parsed = sql::parse::parse_statements(schema)?;
+    let parsed = sql::parse::parse_generated(schema)?;
     let Some(sql::parse::Syntax::Statement(tree)) = parsed.first().map(|statement| &statement.syntax) else {
         return Err(Report::internal("CREATE SCHEMA is something else"));
     };
@@ -418,7 +420,7 @@ fn refuse_elsewhere(element: &str, schema: &str) -> Result<(), Report> {
     use sql::object_syntax::ObjectStatement;
     use sql::parse::Syntax;
     use sql::trigger_syntax::TriggerStatement;
-    for statement in sql::parse::parse_statements(element)? {
+    for statement in sql::parse::parse_generated(element)? {
         let name = match &statement.syntax {
             Syntax::Statement(tree) => match tree.as_ref() {
                 Statement::CreateTable(create) => Some(create.name.clone()),
@@ -444,7 +446,7 @@ fn refuse_elsewhere(element: &str, schema: &str) -> Result<(), Report> {
 
 async fn create_elements(session: &mut Session, elements: &[&String]) -> Result<(), Report> {
     for text in elements {
-        for statement in &sql::parse::parse_statements(text)? {
+        for statement in &sql::parse::parse_generated(text)? {
             let prepared = session.prepare(statement, Vec::new())?;
             crate::execute::execute_inside(session, &prepared).await?;
         }

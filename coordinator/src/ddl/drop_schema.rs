@@ -17,9 +17,9 @@ use crate::session::Session;
 
 /// What is in a schema: what it is, and the change that drops it. What goes along with something else is told by no name.
 fn schema_parts(around: &Surroundings, schema: &Schema) -> Vec<(Oid, String, Change)> {
-    let tables = around.state.tables().filter(|t| t.schema == schema.oid);
-    let sequences = around.state.sequences().filter(|s| s.schema == schema.oid && s.owner.is_none());
-    let views = around.state.views().filter(|v| v.schema == schema.oid);
+    let tables = around.state.tables_in(schema.oid);
+    let sequences = around.state.sequences_in(schema.oid).filter(|s| s.owner.is_none());
+    let views = around.state.views_in(schema.oid);
     let mut parts: Vec<(Oid, String, Change)> = tables
         .map(|t| (t.oid, format!("table {}", shown(around, schema, &t.name)), Change::DropTable(t.oid)))
         .chain(views.map(|v| (v.oid, format!("view {}", shown(around, schema, &v.name)), Change::DropView(v.oid))))
@@ -27,13 +27,13 @@ fn schema_parts(around: &Surroundings, schema: &Schema) -> Vec<(Oid, String, Cha
         .collect();
     let collations = around.state.collations().filter(|c| c.schema == schema.oid);
     parts.extend(collations.map(|c| (c.oid, format!("collation {}", shown(around, schema, &c.name)), Change::DropCollation(c.oid))));
-    for ty in around.state.all_user_types().filter(|ty| ty.schema == schema.oid) {
+    for ty in around.state.types_in(schema.oid) {
         // What came with a type of ranges goes without a word.
         let is_told = range_types::range_of(around, ty).is_none();
         let what = if is_told { format!("type {}", qualified(around, schema, &ty.name)) } else { String::new() };
         parts.push((ty.oid, what, Change::DropType(ty.oid)));
     }
-    for routine in around.state.routines().filter(|routine| routine.schema == schema.oid) {
+    for routine in around.state.routines_in(schema.oid) {
         let types: Vec<String> = routine.inputs().map(|argument| argument.ty.name()).collect();
         let what = match range_types::constructed(routine).is_some() {
             true => String::new(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use catalog::objects::Table;
+use catalog::objects::{Table, WorkerState};
 use catalog::privileges::{ObjectClass, Privileges};
 use catalog::state::CatalogState;
 use common::error::{Report, SqlError};
@@ -16,6 +16,7 @@ use sqlparser::ast::{Lock, LockTableMode};
 use crate::prepared::Prepared;
 use crate::privileges;
 use crate::result::StatementResult;
+use crate::schema_view::has_option;
 use crate::session::Session;
 
 /// Runs it.
@@ -29,33 +30,52 @@ pub async fn execute(session: &mut Session, prepared: &Prepared, lock: &Lock) ->
     let settings = session.expression_settings();
     for target in &lock.tables {
         let info = sql::find_relation(&target.name, prepared.view.as_ref(), &settings).map_err(|e| e.report())?;
-        if info.kind != RelationKind::Table {
-            continue;
-        }
         let state = prepared.view.state();
-        check_allowed(session, state, info.oid, mode)?;
-        let table = state.table(info.oid).ok_or_else(|| Report::internal("a table that is to be locked has gone"))?;
-        let heirs = if target.only { Vec::new() } else { state.descendants(table.oid) };
-        for table in std::iter::once(table).chain(heirs) {
+        if matches!(info.kind, RelationKind::Sequence | RelationKind::MaterializedView) {
+            let kind = privileges::relation_kind(state, info.oid);
+            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot lock relation \"{}\"", info.name))
+                .with_detail(format!("This operation is not supported for {kind}s.")));
+        }
+        for table in tables_of(state, session.role(), info.oid, target.only, mode)? {
             lock_at_owners(session, state, &table, Wanted { mode, stops_readers: mode == LockMode::AccessExclusive, wait }).await?;
         }
     }
     Ok(StatementResult::Command("LOCK TABLE".to_owned()))
 }
 
+/// The tables that locking a relation locks: itself with those that inherit from it, or all that a view reads.
+fn tables_of(state: &CatalogState, role: Oid, relation: Oid, only: bool, mode: LockMode) -> Result<Vec<Arc<Table>>, Report> {
+    let (mut tables, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut open = vec![(role, relation)];
+    while let Some((checked, oid)) = open.pop() {
+        if !seen.insert((checked, oid)) {
+            continue;
+        }
+        if let Some(view) = state.view(oid) {
+            check_allowed(state, checked, (oid, &view.name), mode)?;
+            let reader = if has_option(&view, "security_invoker") { role } else { state.owner(oid) };
+            open.extend(view.query.uses.iter().map(|used| (reader, used.relation)));
+        } else if let Some(table) = state.table(oid).filter(|table| table.materialized.is_none()) {
+            check_allowed(state, checked, (oid, &table.name), mode)?;
+            tables.push(table);
+            tables.extend(if only && oid == relation { Vec::new() } else { state.descendants(oid) });
+        }
+    }
+    Ok(tables)
+}
+
 /// Reading locks want SELECT, others a privilege to change rows.
-fn check_allowed(session: &Session, state: &CatalogState, table: Oid, mode: LockMode) -> Result<(), Report> {
+fn check_allowed(state: &CatalogState, role: Oid, (table, name): (Oid, &str), mode: LockMode) -> Result<(), Report> {
     let changes = Privileges::UPDATE.and(Privileges::DELETE).and(Privileges::TRUNCATE);
     let any_of = match mode {
         LockMode::AccessShare => Privileges::SELECT,
         LockMode::RowExclusive => changes.and(Privileges::INSERT),
         _ => changes,
     };
-    if !privileges::allowed(state, session.role(), ObjectClass::Table, table, any_of).is_empty() {
+    if !privileges::allowed(state, role, ObjectClass::Table, table, any_of).is_empty() {
         return Ok(());
     }
-    let name = state.table(table).map(|table| table.name.clone()).unwrap_or_default();
-    Err(privileges::denied("table", &name))
+    Err(privileges::denied(privileges::relation_kind(state, table), name))
 }
 
 #[derive(Clone, Copy)]
@@ -71,19 +91,39 @@ pub async fn lock_table(session: &mut Session, state: &CatalogState, table: &Tab
     lock_at_owners(session, state, table, Wanted { mode, stops_readers: false, wait }).await
 }
 
-async fn lock_at_owners(session: &mut Session, state: &CatalogState, table: &Table, wanted: Wanted) -> Result<(), Report> {
-    let missing = || Report::internal(format!("table \"{}\" has no partition map", table.name));
-    let map = state.partition_map(table.storage).ok_or_else(missing)?;
-    let workers: BTreeSet<WorkerId> = map.partitions.iter().map(|partition| partition.worker).collect();
-    for worker in workers {
+/// Locks a table that is being dropped at the workers that are up. Whatever one that is down still writes goes with the table: it learns of the drop from the
+/// catalog when it returns, and removes the rows then.
+pub async fn lock_to_drop(session: &mut Session, state: &CatalogState, table: &Table) -> Result<(), Report> {
+    let wanted = Wanted { mode: LockMode::AccessExclusive, stops_readers: false, wait: session.lock_wait() };
+    for worker in owners(state, table)?.into_iter().filter(|worker| is_up(state, *worker)) {
         ask(session, worker, state.version(), table.storage, wanted).await?;
     }
     Ok(())
 }
 
-/// Locks the key space at one worker for the open block.
+async fn lock_at_owners(session: &mut Session, state: &CatalogState, table: &Table, wanted: Wanted) -> Result<(), Report> {
+    for worker in owners(state, table)? {
+        ask(session, worker, state.version(), table.storage, wanted).await?;
+    }
+    Ok(())
+}
+
+fn owners(state: &CatalogState, table: &Table) -> Result<BTreeSet<WorkerId>, Report> {
+    let missing = || Report::internal(format!("table \"{}\" has no partition map", table.name));
+    let map = state.partition_map(table.storage).ok_or_else(missing)?;
+    Ok(map.partitions.iter().map(|partition| partition.worker).collect())
+}
+
+fn is_up(state: &CatalogState, worker: WorkerId) -> bool {
+    state.worker(worker).is_some_and(|worker| worker.state == WorkerState::Up)
+}
+
+/// Locks the number of a name for the open block: at this worker, or while it is down at the first that is up. Two transactions that choose differently do not
+/// wait for each other; the catalog then refuses the second to commit.
 pub async fn lock_at(session: &mut Session, worker: WorkerId, relation: RelationId, mode: LockMode) -> Result<(), Report> {
-    let (version, wait) = (session.state().version(), session.lock_wait());
+    let state = session.state();
+    let worker = if is_up(&state, worker) { worker } else { state.live_workers().next().map_or(worker, |live| live.id) };
+    let (version, wait) = (state.version(), session.lock_wait());
     ask(session, worker, version, relation, Wanted { mode, stops_readers: false, wait }).await
 }
 
