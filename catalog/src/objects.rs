@@ -314,6 +314,12 @@ pub struct ForeignKey {
     pub initially_deferred: bool,
     /// Whether rows that were there before it are known to fulfil it.
     pub is_validated: bool,
+    /// DISABLE TRIGGER ALL on the referencing table: its new rows are not checked.
+    #[serde(default)]
+    pub is_check_disabled: bool,
+    /// DISABLE TRIGGER ALL on the referenced table: changes of its rows are neither refused nor cascaded.
+    #[serde(default)]
+    pub is_action_disabled: bool,
 }
 
 /// A table.

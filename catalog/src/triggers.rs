@@ -41,6 +41,19 @@ pub struct Trigger {
     /// Of CREATE CONSTRAINT TRIGGER.
     #[serde(default)]
     pub constraint: Option<ConstraintTiming>,
+    /// In which sessions it fires while it is enabled.
+    #[serde(default)]
+    pub firing: TriggerFiring,
+}
+
+/// Under which `session_replication_role` an enabled trigger fires.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum TriggerFiring {
+    /// `origin` and `local`.
+    #[default]
+    Origin,
+    Replica,
+    Always,
 }
 
 /// When a constraint's trigger runs.
@@ -71,12 +84,33 @@ impl Trigger {
             old_table: None,
             new_table: None,
             constraint: Some(timing),
+            firing: TriggerFiring::Origin,
         }
     }
 
     /// Whether it is one of these.
     pub fn is_of_key(&self) -> bool {
         self.function == KEY_CHECK
+    }
+
+    /// Whether it fires in a session that is a replica, or in one that is not.
+    pub fn is_active(&self, is_replica: bool) -> bool {
+        self.is_enabled
+            && match self.firing {
+                TriggerFiring::Origin => !is_replica,
+                TriggerFiring::Replica => is_replica,
+                TriggerFiring::Always => true,
+            }
+    }
+
+    /// As `pg_trigger.tgenabled` shows it.
+    pub fn enabled_code(&self) -> &'static str {
+        match self.firing {
+            _ if !self.is_enabled => "D",
+            TriggerFiring::Origin => "O",
+            TriggerFiring::Replica => "R",
+            TriggerFiring::Always => "A",
+        }
     }
 
     /// Whether it runs behind the changes.

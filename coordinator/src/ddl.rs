@@ -14,6 +14,9 @@
 //! | `definer` | what the catalog keeps of it: ids, names, keys, partitions |
 //! | `create_table` | CREATE TABLE, CREATE TABLE AS |
 //! | `create_index` | CREATE INDEX, and building an index over rows |
+//! | `reindex` | REINDEX |
+//! | `maintenance` | VACUUM, ANALYZE, CLUSTER, CHECKPOINT |
+//! | `hints` | checks of storage options that have no effect |
 //! | `index_expression` | expressions and conditions of indexes |
 //! | `materialized` | CREATE and REFRESH MATERIALIZED VIEW |
 //! | `own_rows` | rows of tables that the open transaction has made |
@@ -100,10 +103,12 @@ mod drop_schema;
 mod executed_query;
 mod foreign_key;
 mod grants;
+mod hints;
 mod identity;
 mod index_expression;
 mod inherits;
 mod like;
+pub(crate) mod maintenance;
 mod materialized;
 mod operators;
 mod own_objects;
@@ -116,6 +121,7 @@ mod permissions;
 mod places;
 mod policies;
 pub(crate) mod range_types;
+mod reindex;
 mod rename;
 mod roles;
 pub(crate) mod routines;

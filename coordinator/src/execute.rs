@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use catalog::roles::CHECKPOINT;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -156,15 +155,6 @@ async fn execute_bound(session: &mut Session, prepared: &Arc<Prepared>, paramete
     execute_by_plan(session, prepared, &prepared.bound.statement, parameters).await
 }
 
-/// What the server does by itself.
-fn maintenance(session: &Session, tag: &str) -> Result<StatementResult, Report> {
-    if tag == "CHECKPOINT" && !session.has_rights_of(CHECKPOINT) {
-        let message = "must be superuser or have privileges of pg_checkpoint to do CHECKPOINT";
-        return Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-    }
-    Ok(StatementResult::Command(tag.to_owned()))
-}
-
 fn is_divided(prepared: &Prepared, table: common::ids::Oid) -> bool {
     prepared.view.state().table(table).is_some_and(|table| table.is_divided())
 }
@@ -194,7 +184,7 @@ async fn execute_by_plan(
             Box::pin(explain::execute(session, prepared, (*analyze, *format), statement, parameters)).await
         }
         BoundStatement::Cursor(bound) => Box::pin(cursor::execute(session, prepared, bound, parameters)).await,
-        BoundStatement::Maintenance(tag) => maintenance(session, tag),
+        BoundStatement::Maintenance(_) => Box::pin(crate::ddl::maintenance::execute(session, &prepared.statement)).await,
         BoundStatement::Object(object) => Box::pin(crate::ddl::execute_object(session, &prepared.statement, object)).await,
         BoundStatement::Routine(routine) => Box::pin(crate::routines::execute(session, prepared, routine)).await,
         BoundStatement::Call(call) => Box::pin(crate::routines::call::procedure(session, prepared, call, parameters)).await,

@@ -9,7 +9,8 @@
 //! 4. [`after_rows`], for the rows that were written, as the table's [`RowEvent`]s tell;
 //! 5. [`after_statement`].
 //!
-//! Rows that foreign keys change or delete fire the triggers AFTER, not those BEFORE.
+//! Rows that foreign keys change or delete fire the triggers AFTER, not those BEFORE. `session_replication_role` and ENABLE [REPLICA | ALWAYS] decide which
+//! triggers fire at all ([`Trigger::is_active`]).
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -49,15 +50,18 @@ impl Event {
         }
     }
 
-    fn fires(self, trigger: &Trigger) -> bool {
+    fn concerns(self, trigger: &Trigger) -> bool {
         let events = trigger.events;
-        trigger.is_enabled
-            && match self {
-                Self::Insert => events.insert,
-                Self::Update => events.update,
-                Self::Delete => events.delete,
-                Self::Truncate => events.truncate,
-            }
+        match self {
+            Self::Insert => events.insert,
+            Self::Update => events.update,
+            Self::Delete => events.delete,
+            Self::Truncate => events.truncate,
+        }
+    }
+
+    fn fires(self, trigger: &Trigger, session: &Session) -> bool {
+        self.concerns(trigger) && trigger.is_active(session.settings.is_replica())
     }
 }
 
@@ -212,7 +216,7 @@ pub async fn fire_for_statement(session: &mut Session, written: &[Written], is_b
     for Written { owner, event, .. } in in_order.into_iter().filter(|written| written.is_named) {
         let relation = owner.relation();
         for trigger in owner.triggers().iter().filter(|trigger| !trigger.is_row && trigger.is_before == is_before) {
-            if event.fires(trigger) && is_assigned(session, trigger, relation.oid, None) {
+            if event.fires(trigger, session) && is_assigned(session, trigger, relation.oid, None) {
                 let firing = Firing { trigger, relation, operation: event.operation(), old: None, new: None };
                 run(session, &firing).await?;
             }
@@ -265,8 +269,8 @@ async fn before_row(
     mut new: Option<Vec<Datum>>,
 ) -> Result<Option<Vec<Datum>>, Report> {
     if !session.ignores_row_events {
-        for trigger in target.table.triggers.iter().filter(|trigger| trigger.is_row && trigger.is_before && event.fires(trigger)) {
-            if event == Event::Update && !is_assigned(session, trigger, target.table.oid, None) {
+        for trigger in target.table.triggers.iter().filter(|trigger| trigger.is_row && trigger.is_before) {
+            if !event.fires(trigger, session) || event == Event::Update && !is_assigned(session, trigger, target.table.oid, None) {
                 continue;
             }
             let relation = Relation::of(target);
@@ -328,6 +332,10 @@ pub async fn after_rows(session: &mut Session, events: Vec<RowEvent>) -> Result<
     for event in events {
         let Some(target) = session.view().target_table(event.table, &session.expression_settings())? else { continue };
         for trigger in target.table.triggers.iter().filter(|trigger| trigger.is_row && trigger.is_after()) {
+            // Whether a deferred trigger fires is decided now.
+            if !trigger.is_active(session.settings.is_replica()) {
+                continue;
+            }
             if trigger.constraint.is_some_and(|timing| session.transaction.defers_trigger(trigger.oid, timing)) {
                 session.settings.authority().refuse_restricted("fire deferred trigger")?;
                 let what = What::Fires(Box::new(event.clone()));
@@ -405,7 +413,7 @@ fn event_of(event: &RowEvent) -> Event {
 async fn after_row(session: &mut Session, target: &TargetTable, trigger: &Trigger, row: &RowEvent) -> Result<(), Report> {
     let event = event_of(row);
     let rows = row.old.as_deref().zip(row.new.as_deref());
-    if !event.fires(trigger) || event == Event::Update && !is_assigned(session, trigger, row.table, rows) {
+    if !event.concerns(trigger) || event == Event::Update && !is_assigned(session, trigger, row.table, rows) {
         return Ok(());
     }
     let (old, new) = (row.old.as_ref().map(|row| target.visible_of(row)), row.new.as_ref().map(|row| target.visible_of(row)));
@@ -424,7 +432,10 @@ pub async fn instead_of(
 ) -> Result<Option<Vec<Datum>>, Report> {
     let schema = session.state().schema(view.schema).map(|schema| schema.name.clone()).unwrap_or_default();
     let relation = Relation { oid: view.oid, name: &view.name, schema: &schema, view: Some(view) };
-    for trigger in view.triggers.iter().filter(|trigger| trigger.is_instead && event.fires(trigger)) {
+    for trigger in view.triggers.iter().filter(|trigger| trigger.is_instead) {
+        if !event.fires(trigger, session) {
+            continue;
+        }
         let firing = Firing { trigger, relation, operation: event.operation(), old: old.as_deref(), new: new.as_deref() };
         match run(session, &firing).await? {
             Some(row) if event != Event::Delete => new = Some(row),

@@ -2,7 +2,6 @@
 //!
 //! `sqlparser` reads the constraints and columns that come; the rest is read here. Whether a relation has an action is known to who carries it out.
 
-use common::sqlstate::SqlState;
 use sqlparser::ast::{
     AlterColumnOperation, AlterTableOperation, ConstraintCharacteristics, DataType, DropBehavior, Expr, ForValues, GeneratedAs, Ident,
     IndexOption, ObjectName, Statement, TableConstraint, Value,
@@ -13,7 +12,6 @@ use sqlparser::tokenizer::{Token, Tokenizer};
 
 use crate::dialect::PartitaDialect;
 use crate::object_syntax::{ObjectKind, ObjectStatement, accepts};
-use crate::parse::refusal;
 use crate::reserved_names::{plain_name, relation_name};
 use crate::role_syntax::{RoleName, role_name};
 use crate::sequence_syntax::{self, SequenceOptions};
@@ -33,8 +31,19 @@ pub struct AlterTable {
 /// Which triggers ENABLE or DISABLE TRIGGER is about.
 #[derive(Clone, PartialEq, Debug)]
 pub enum TriggerChoice {
+    /// Those of foreign keys and deferrable keys too.
     All,
+    User,
     Named(Ident),
+}
+
+/// What ENABLE or DISABLE makes of a trigger.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TriggerState {
+    Disabled,
+    Enabled,
+    Replica,
+    Always,
 }
 
 /// One action of an ALTER TABLE.
@@ -94,7 +103,7 @@ pub enum TableAction {
     OwnerTo(RoleName),
     Triggers {
         which: TriggerChoice,
-        enables: bool,
+        state: TriggerState,
     },
     /// `ENABLE | DISABLE RULE`
     Rule(Ident),
@@ -105,13 +114,29 @@ pub enum TableAction {
     },
     /// `SET ( … )`; without a value, `RESET ( … )`.
     Options(Vec<(Ident, Option<Expr>)>),
-    /// How and where PostgreSQL is to store a table or a column, which means nothing here.
+    /// How and where PostgreSQL is to store a table or a column: a hint that is checked and has no effect.
     Storage {
         words: &'static str,
         column: Option<Ident>,
+        hint: StorageHint,
     },
     /// What foreign tables alone have.
     ForeignOptions(&'static str),
+}
+
+/// What there is to check of a [`TableAction::Storage`].
+#[derive(Clone, PartialEq, Debug)]
+pub enum StorageHint {
+    Bare,
+    Tablespace(Ident),
+    AccessMethod(Ident),
+    ClusterOn(Ident),
+    ReplicaIdentity(Ident),
+    Statistics(i64),
+    Storage(Ident),
+    Compression(Ident),
+    /// The names in `ALTER COLUMN … SET ( … )`.
+    ColumnOptions(Vec<Ident>),
 }
 
 type Parsed<T> = Result<T, ParserError>;
@@ -354,32 +379,34 @@ fn column_action(parser: &mut Parser<'_>) -> Parsed<TableAction> {
         foreign_options(parser)?;
         return Ok(TableAction::ForeignOptions("ALTER COLUMN ... OPTIONS"));
     }
-    if let Some(words) = column_storage(parser)? {
-        return Ok(TableAction::Storage { words, column: Some(column) });
+    if let Some((words, hint)) = column_storage(parser)? {
+        return Ok(TableAction::Storage { words, column: Some(column), hint });
     }
     let (generated_as, options) = identity_changes(parser)?;
     Ok(TableAction::AlterIdentity { column, generated_as, options })
 }
 
 /// How PostgreSQL is to store a column.
-fn column_storage(parser: &mut Parser<'_>) -> Parsed<Option<&'static str>> {
+fn column_storage(parser: &mut Parser<'_>) -> Parsed<Option<(&'static str, StorageHint)>> {
     if takes(parser, &["SET", "STATISTICS"]) {
-        sequence_syntax::number(parser)?;
-        return Ok(Some("ALTER COLUMN ... SET STATISTICS"));
+        let sign = if parser.consume_token(&Token::Minus) { -1 } else { 1 };
+        let target = i64::try_from(parser.parse_literal_uint()?).unwrap_or(i64::MAX);
+        return Ok(Some(("ALTER COLUMN ... SET STATISTICS", StorageHint::Statistics(sign * target))));
     }
     if takes(parser, &["SET", "STORAGE"]) {
-        parser.parse_identifier()?;
-        return Ok(Some("ALTER COLUMN ... SET STORAGE"));
+        return Ok(Some(("ALTER COLUMN ... SET STORAGE", StorageHint::Storage(parser.parse_identifier()?))));
     }
     if takes(parser, &["SET", "COMPRESSION"]) {
-        parser.parse_identifier()?;
-        return Ok(Some("ALTER COLUMN ... SET COMPRESSION"));
+        return Ok(Some(("ALTER COLUMN ... SET COMPRESSION", StorageHint::Compression(parser.parse_identifier()?))));
     }
     let resets = is_ahead(parser, &["RESET"]);
     if (resets || is_ahead(parser, &["SET"])) && parser.peek_nth_token_ref(1).token == Token::LParen {
         parser.next_token();
-        options(parser)?;
-        return Ok(Some(if resets { "ALTER COLUMN ... RESET" } else { "ALTER COLUMN ... SET" }));
+        let names = options(parser)?.into_iter().map(|(name, _)| name).collect();
+        return Ok(Some(match resets {
+            true => ("ALTER COLUMN ... RESET", StorageHint::Bare),
+            false => ("ALTER COLUMN ... SET", StorageHint::ColumnOptions(names)),
+        }));
     }
     Ok(None)
 }
@@ -427,21 +454,25 @@ fn switch(parser: &mut Parser<'_>) -> Parsed<Option<TableAction>> {
         return row_security(Some(enables), None);
     }
     let next = parser.peek_token();
-    let in_replicas = enables && !accepts(parser, "ALWAYS") && accepts(parser, "REPLICA");
+    let state = match enables {
+        false => TriggerState::Disabled,
+        true if accepts(parser, "ALWAYS") => TriggerState::Always,
+        true if accepts(parser, "REPLICA") => TriggerState::Replica,
+        true => TriggerState::Enabled,
+    };
     if accepts(parser, "RULE") {
         return parser.parse_identifier().map(|name| Some(TableAction::Rule(name)));
     }
     if !accepts(parser, "TRIGGER") {
         return parser.expected("TRIGGER", next);
     }
-    if in_replicas {
-        return Err(refusal(SqlState::FEATURE_NOT_SUPPORTED, "ENABLE REPLICA TRIGGER is not supported", &next));
-    }
-    let which = match parser.parse_keyword(Keyword::ALL) || parser.parse_keyword(Keyword::USER) {
-        true => TriggerChoice::All,
-        false => TriggerChoice::Named(parser.parse_identifier()?),
+    let takes_groups = matches!(state, TriggerState::Enabled | TriggerState::Disabled);
+    let which = match takes_groups {
+        true if parser.parse_keyword(Keyword::ALL) => TriggerChoice::All,
+        true if parser.parse_keyword(Keyword::USER) => TriggerChoice::User,
+        _ => TriggerChoice::Named(plain_name(parser)?),
     };
-    Ok(Some(TableAction::Triggers { which, enables }))
+    Ok(Some(TableAction::Triggers { which, state }))
 }
 
 /// What is said of the storage of a whole table.
@@ -452,27 +483,27 @@ fn storage(parser: &mut Parser<'_>) -> Parsed<Option<TableAction>> {
         ("SET LOGGED", &["SET", "LOGGED"]),
         ("SET UNLOGGED", &["SET", "UNLOGGED"]),
     ];
-    const WITH_NAME: [(&str, &[&str]); 4] = [
-        ("CLUSTER ON", &["CLUSTER", "ON"]),
-        ("SET TABLESPACE", &["SET", "TABLESPACE"]),
-        ("SET ACCESS METHOD", &["SET", "ACCESS", "METHOD"]),
-        ("REPLICA IDENTITY", &["REPLICA", "IDENTITY", "USING", "INDEX"]),
+    type WithName = (&'static str, &'static [&'static str], fn(Ident) -> StorageHint);
+    const WITH_NAME: [WithName; 4] = [
+        ("CLUSTER ON", &["CLUSTER", "ON"], StorageHint::ClusterOn),
+        ("SET TABLESPACE", &["SET", "TABLESPACE"], StorageHint::Tablespace),
+        ("SET ACCESS METHOD", &["SET", "ACCESS", "METHOD"], StorageHint::AccessMethod),
+        ("REPLICA IDENTITY", &["REPLICA", "IDENTITY", "USING", "INDEX"], StorageHint::ReplicaIdentity),
     ];
-    let hint = |words| Ok(Some(TableAction::Storage { words, column: None }));
+    let action = |words, hint| Ok(Some(TableAction::Storage { words, column: None, hint }));
     for (name, words) in BARE {
         if takes(parser, words) {
-            return hint(name);
+            return action(name, StorageHint::Bare);
         }
     }
-    for (name, words) in WITH_NAME {
+    for (name, words, hint) in WITH_NAME {
         if takes(parser, words) {
-            parser.parse_identifier()?;
-            return hint(name);
+            return action(name, hint(parser.parse_identifier()?));
         }
     }
     if takes(parser, &["REPLICA", "IDENTITY"]) {
         parser.expect_one_of_keywords(&[Keyword::NOTHING, Keyword::FULL, Keyword::DEFAULT])?;
-        return hint("REPLICA IDENTITY");
+        return action("REPLICA IDENTITY", StorageHint::Bare);
     }
     let is_set = is_ahead(parser, &["SET"]) || is_ahead(parser, &["RESET"]);
     if !is_set || parser.peek_nth_token_ref(1).token != Token::LParen {
@@ -548,10 +579,16 @@ impl TableAction {
             Self::Rename(_) => "RENAME",
             Self::SetSchema(_) => "SET SCHEMA",
             Self::OwnerTo(_) => "OWNER TO",
-            Self::Triggers { which: TriggerChoice::All, enables: true } => "ENABLE TRIGGER ALL",
-            Self::Triggers { which: TriggerChoice::All, .. } => "DISABLE TRIGGER ALL",
-            Self::Triggers { enables: true, .. } => "ENABLE TRIGGER",
-            Self::Triggers { .. } => "DISABLE TRIGGER",
+            Self::Triggers { which, state } => match (which, state) {
+                (TriggerChoice::All, TriggerState::Disabled) => "DISABLE TRIGGER ALL",
+                (TriggerChoice::All, _) => "ENABLE TRIGGER ALL",
+                (TriggerChoice::User, TriggerState::Disabled) => "DISABLE TRIGGER USER",
+                (TriggerChoice::User, _) => "ENABLE TRIGGER USER",
+                (_, TriggerState::Disabled) => "DISABLE TRIGGER",
+                (_, TriggerState::Enabled) => "ENABLE TRIGGER",
+                (_, TriggerState::Replica) => "ENABLE REPLICA TRIGGER",
+                (_, TriggerState::Always) => "ENABLE ALWAYS TRIGGER",
+            },
             Self::Rule(_) => "ENABLE RULE",
             Self::RowSecurity { enables: Some(true), .. } => "ENABLE ROW SECURITY",
             Self::RowSecurity { enables: Some(false), .. } => "DISABLE ROW SECURITY",

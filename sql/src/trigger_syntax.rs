@@ -27,6 +27,8 @@ pub struct CreateTrigger {
     pub constraint: Option<(bool, bool)>,
     pub events: Vec<TriggerEvent>,
     pub table: ObjectName,
+    /// FROM of a constraint trigger.
+    pub referenced: Option<ObjectName>,
     pub is_row: bool,
     pub condition: Option<Expr>,
     pub function: ObjectName,
@@ -117,9 +119,7 @@ fn create(parser: &mut Parser<'_>) -> Parsed<CreateTrigger> {
     }
     parser.expect_keyword(Keyword::ON)?;
     let table = parser.parse_object_name(false)?;
-    if is_constraint && parser.parse_keyword(Keyword::FROM) {
-        parser.parse_object_name(false)?;
-    }
+    let referenced = if is_constraint && parser.parse_keyword(Keyword::FROM) { Some(parser.parse_object_name(false)?) } else { None };
     let characteristics = parser.parse_constraint_characteristics()?;
     let is_deferred = characteristics.as_ref().is_some_and(|c| c.initially == Some(DeferrableInitial::Deferred));
     let is_deferrable = characteristics.and_then(|c| c.deferrable).unwrap_or(is_deferred);
@@ -161,7 +161,20 @@ fn create(parser: &mut Parser<'_>) -> Parsed<CreateTrigger> {
     let function = parser.parse_object_name(false)?;
     let arguments = arguments(parser)?;
     let constraint = is_constraint.then_some((is_deferrable, is_deferred));
-    Ok(CreateTrigger { or_replace, name, timing, constraint, events, table, is_row, condition, function, arguments, referencing })
+    Ok(CreateTrigger {
+        or_replace,
+        name,
+        timing,
+        constraint,
+        events,
+        table,
+        referenced,
+        is_row,
+        condition,
+        function,
+        arguments,
+        referencing,
+    })
 }
 
 fn event(parser: &mut Parser<'_>) -> Parsed<TriggerEvent> {

@@ -7,7 +7,7 @@ use catalog::objects::{Check, Inheritance, Table};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use sql::alter_table_syntax::TableAction;
+use sql::alter_table_syntax::{TableAction, TriggerChoice};
 use sqlparser::ast::{AlterColumnOperation, AlterTableOperation, ColumnDef, ColumnOption, DropBehavior, TableConstraint};
 
 use super::alter_table::{self, missing_constraint, redefine};
@@ -42,6 +42,7 @@ pub(super) async fn action(session: &mut Session, oid: Oid, action: &TableAction
             }
             of_all(session, &table, action).await
         }
+        TableAction::Triggers { which: TriggerChoice::All, .. } if table.is_divided() && !only => of_all(session, &table, action).await,
         _ => alter_table::action(session, oid, action).await,
     }
 }

@@ -54,7 +54,7 @@ async fn change(session: &mut Session, alter: &AlterTable) -> Result<(), Report>
         must_be(&[ObjectKind::Table, ObjectKind::Index])?;
         return alter.actions.iter().try_for_each(|action| match action {
             TableAction::AttachPartition { partition, bound: None } => partition_indexes::attach(&around, name, partition),
-            TableAction::Options(_) | TableAction::Storage { .. } => Ok(()),
+            TableAction::Options(_) | TableAction::Storage { .. } => super::hints::check_index(&bare, action),
             other => Err(has_no(other, &bare, "indexes")),
         });
     }

@@ -53,15 +53,14 @@ pub(super) async fn action(session: &mut Session, table: Oid, action: &TableActi
         TableAction::AttachPartition { partition, bound } => partitions::attach(session, table, partition, bound.as_deref()).await,
         TableAction::DetachPartition { partition, finalize } => partitions::detach(session, table, partition, *finalize).await,
         TableAction::OwnerTo(to) => roles::work_through(session, 0, |work, _| owners::give_table(work, table, to)).await,
-        TableAction::Triggers { which, enables } => triggers::switch(session, table, which, *enables).await,
+        TableAction::Triggers { which, state } => triggers::switch(session, table, which, *state).await,
         TableAction::RowSecurity { enables, forces } => {
             roles::work_through(session, 0, |work, _| policies::switch(work, table, *enables, *forces)).await
         }
-        TableAction::Storage { column: Some(column), .. } => {
-            let found = session.state().table(table);
-            found.map_or(Ok(()), |found| place(&found, &folded(column)).map(|_| ()))
+        TableAction::Options(_) | TableAction::Storage { .. } => {
+            let state = session.state();
+            state.table(table).map_or(Ok(()), |table| super::hints::check_table(&state, &table, action))
         }
-        TableAction::Options(_) | TableAction::Storage { .. } => Ok(()),
         TableAction::Rule(name) => {
             let table = session.state().table(table).map(|table| table.name.clone()).unwrap_or_default();
             let message = format!("rule \"{}\" for relation \"{table}\" does not exist", folded(name));
@@ -378,6 +377,10 @@ async fn refuse_rows(session: &mut Session, around: &Surroundings, table: &Table
 async fn add_constraint(session: &mut Session, table: Oid, tree: &TableConstraint, is_validated: bool) -> Result<(), Report> {
     if let TableConstraint::UniqueUsingIndex(given) | TableConstraint::PrimaryKeyUsingIndex(given) = tree {
         return using_index::add(session, table, given, matches!(tree, TableConstraint::PrimaryKeyUsingIndex(_))).await;
+    }
+    if !is_validated && matches!(tree, TableConstraint::Unique(_) | TableConstraint::PrimaryKey(_)) {
+        let kind = if matches!(tree, TableConstraint::Unique(_)) { "UNIQUE" } else { "PRIMARY KEY" };
+        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{kind} constraints cannot be marked NOT VALID")));
     }
     let mut draft = TableDraft::default();
     draft.add_constraint(tree)?;

@@ -158,7 +158,14 @@ fn target(around: &Surroundings, kind: CommentObject, name: &ObjectName) -> Resu
             Some(own) if around.user_type(name)?.is_none() => whole(own),
             _ => whole(around.existing_type(name)?.oid),
         },
-        CommentObject::Database | CommentObject::Extension | CommentObject::Role | CommentObject::User => Ok(None),
+        CommentObject::Extension => {
+            let name = split_name(name)?.1;
+            match crate::execute::extension::EXTENSIONS.iter().any(|(known, ..)| *known == name) {
+                true => Ok(None),
+                false => Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist"))),
+            }
+        }
+        CommentObject::Database | CommentObject::Role | CommentObject::User => Ok(None),
         other => Err(Report::unsupported(format!("COMMENT ON {other}"))),
     }
 }

@@ -59,7 +59,7 @@ pub(crate) async fn execute(session: &mut Session, statement: &DatabaseStatement
 }
 
 /// 25001 for what cannot be undone.
-fn refuse_in_block(session: &Session, command: &str) -> Result<(), Report> {
+pub(super) fn refuse_in_block(session: &Session, command: &str) -> Result<(), Report> {
     let refused = |place: &str| Err(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, format!("{command} cannot {place}")));
     if session.programs.is_running() {
         return refused("be executed from a function");

@@ -126,6 +126,8 @@ impl Definer<'_> {
             is_deferrable: draft.is_deferrable,
             initially_deferred: draft.initially_deferred,
             is_validated: true,
+            is_check_disabled: false,
+            is_action_disabled: false,
         };
         refuse_types(table, &parent, &key)?;
         Ok(key)
@@ -198,13 +200,13 @@ impl Definer<'_> {
             }
             return Ok(name.clone());
         }
-        let in_schema: Vec<&Arc<Table>> = self.state.tables().filter(|other| other.schema == table.schema).collect();
         let columns = draft.columns.join("_");
         let mut number = 0;
         loop {
             let label = if number == 0 { "fkey".to_owned() } else { format!("fkey{number}") };
             let name = made_name(&table.name, &columns, &label);
-            let is_taken = constraint_names(table).chain(in_schema.iter().flat_map(|t| constraint_names(t))).any(|taken| *taken == name);
+            let is_taken = constraint_names(table).any(|taken| *taken == name)
+                || self.state.tables_with_constraint(table.schema, &name).next().is_some();
             if !is_taken {
                 return Ok(name);
             }

@@ -314,6 +314,12 @@ impl Checks<'_> {
         alter.actions.iter().try_for_each(|action| match action {
             TableAction::Plain(operation) => match operation.as_ref() {
                 AlterTableOperation::AddConstraint { constraint, .. } => referenced(constraint).map_or(Ok(()), |key| self.references(key)),
+                AlterTableOperation::AddColumn { column_def, .. } => {
+                    column_def.options.iter().try_for_each(|option| match &option.option {
+                        ColumnOption::ForeignKey(key) => self.references(key),
+                        _ => Ok(()),
+                    })
+                }
                 _ => Ok(()),
             },
             TableAction::SetSchema(schema) => self.moves_to(schema),

@@ -1,18 +1,19 @@
 //! CREATE, ALTER and DROP TRIGGER. A trigger is a part of its table's definition; who writes the table without knowing it is refused.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use catalog::changes::Change;
 use catalog::objects::{Column, Table, View};
 use catalog::routines::RoutineType;
-use catalog::triggers::{ConstraintTiming, Trigger, TriggerEvents};
+use catalog::triggers::{ConstraintTiming, Trigger, TriggerEvents, TriggerFiring};
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use functions::context::SessionSettings;
-use sql::alter_table_syntax::TriggerChoice;
+use sql::alter_table_syntax::{TriggerChoice, TriggerState};
 use sql::pinning::pinned_text;
 use sql::routine_syntax::{RoutineName, RoutineWord};
 use sql::trigger_syntax::{CreateTrigger, TriggerEvent, TriggerStatement, TriggerTiming};
@@ -66,19 +67,57 @@ pub(super) async fn execute(session: &mut Session, statement: &TriggerStatement)
     Err(too_many_attempts())
 }
 
-/// ENABLE and DISABLE TRIGGER.
-pub(super) async fn switch(session: &Session, table: Oid, which: &TriggerChoice, enables: bool) -> Result<(), Report> {
-    redefine(session, table, |table, _| {
-        match which {
-            TriggerChoice::All => table.triggers.iter_mut().for_each(|trigger| trigger.is_enabled = enables),
-            TriggerChoice::Named(name) => {
-                let at = place_of(&table.name, &table.triggers, &folded(name))?;
-                table.triggers[at].is_enabled = enables;
+/// ENABLE and DISABLE TRIGGER. ALL includes foreign keys and deferrable keys, which are triggers in PostgreSQL.
+pub(super) async fn switch(session: &mut Session, oid: Oid, which: &TriggerChoice, state: TriggerState) -> Result<(), Report> {
+    let is_enabled = state != TriggerState::Disabled;
+    let firing = match state {
+        TriggerState::Disabled | TriggerState::Enabled => TriggerFiring::Origin,
+        TriggerState::Replica => TriggerFiring::Replica,
+        TriggerState::Always => TriggerFiring::Always,
+    };
+    if *which == TriggerChoice::All {
+        switch_foreign_keys(session, oid, !is_enabled).await?;
+    }
+    redefine(session, oid, |table, _| {
+        let named =
+            if let TriggerChoice::Named(name) = which { Some(place_of(&table.name, &table.triggers, &folded(name))?) } else { None };
+        for (at, trigger) in table.triggers.iter_mut().enumerate() {
+            if named.map_or(*which == TriggerChoice::All || !trigger.is_of_key(), |named| named == at) {
+                (trigger.is_enabled, trigger.firing) = (is_enabled, firing);
             }
         }
         Ok(Vec::new())
     })
     .await
+}
+
+/// Turns off, or on again, what foreign keys demand of changes to one table. Only a superuser may suspend a constraint.
+async fn switch_foreign_keys(session: &mut Session, oid: Oid, is_disabled: bool) -> Result<(), Report> {
+    let state = session.state();
+    let Some(table) = state.table(oid) else { return Ok(()) };
+    let mut concerned: BTreeSet<Oid> = state.referencing(oid).map(|child| child.oid).collect();
+    concerned.extend((!table.foreign_keys.is_empty()).then_some(oid));
+    let has_constraints = !concerned.is_empty() || table.triggers.iter().any(Trigger::is_of_key);
+    if has_constraints && !state.is_superuser(session.role()) {
+        let message = format!("permission denied: table \"{}\" has system triggers", table.name);
+        return Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+    }
+    for child in concerned {
+        locked(session, child).await?;
+        redefine(session, child, |child, _| {
+            for key in &mut child.foreign_keys {
+                if child.oid == oid {
+                    key.is_check_disabled = is_disabled;
+                }
+                if key.referenced == oid {
+                    key.is_action_disabled = is_disabled;
+                }
+            }
+            Ok(Vec::new())
+        })
+        .await?;
+    }
+    Ok(())
 }
 
 /// The same for a view.
@@ -188,6 +227,9 @@ async fn add(
         }
     }
     refuse_timing(owner, create, events)?;
+    if let Some(name) = &create.referenced {
+        around.named(name, catalog::state::CatalogState::relation_named)?.ok_or_else(|| around.missing(name))?;
+    }
     let names_columns = |event: &TriggerEvent| matches!(event, TriggerEvent::Update(of) if !of.is_empty());
     let (old_table, new_table) = transition_names(create, events, create.events.iter().any(names_columns))?;
     for column in create.events.iter().flat_map(|event| if let TriggerEvent::Update(of) = event { of.as_slice() } else { &[] }) {
@@ -221,6 +263,7 @@ async fn add(
         function,
         arguments: create.arguments.clone(),
         is_enabled: true,
+        firing: TriggerFiring::Origin,
         is_instead: create.timing == TriggerTiming::InsteadOf,
         old_table,
         new_table,
@@ -343,7 +386,7 @@ pub(super) fn callers(around: &Surroundings, function: Oid) -> Vec<(Arc<Table>, 
         let calling = table.triggers.iter().filter(|trigger| trigger.function == function);
         calling.map(|trigger| (Arc::clone(table), trigger.oid, trigger.name.clone())).collect()
     };
-    around.state.tables().flat_map(of_table).collect()
+    around.state.tables_mentioning(function).flat_map(of_table).collect()
 }
 
 /// The triggers of a table that name a column, in WHEN or in UPDATE OF.

@@ -1,4 +1,4 @@
-//! Statements that are neither queries nor changes of rows: settings, prepared statements, COPY, DDL, and what is accepted without effect.
+//! Statements that are neither queries nor changes of rows: settings, prepared statements, COPY, DDL.
 
 use std::sync::Arc;
 

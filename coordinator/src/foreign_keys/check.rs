@@ -113,10 +113,13 @@ async fn run_tasks(session: &mut Session, tasks: &[Task]) -> Result<(), Report> 
     run(session, tasks, &keys, &mut HashSet::new(), None).await
 }
 
-/// The tasks of events, with the keys that they name.
+/// The tasks of events, with the keys that they name. A replica has none, and neither has a key that DISABLE TRIGGER ALL has suspended.
 fn tasks_of(session: &Session, events: Vec<RowEvent>) -> Result<(Vec<Task>, Keys), Report> {
     let (view, settings) = (session.view(), session.expression_settings());
     let (mut tasks, mut keys) = (Vec::new(), Keys::new());
+    if session.settings.is_replica() {
+        return Ok((tasks, keys));
+    }
     for (number, event) in events.into_iter().enumerate() {
         let Some(target) = view.target_table(event.table, &settings)? else { continue };
         let Some(of_table) = &target.foreign_keys else { continue };
@@ -124,10 +127,10 @@ fn tasks_of(session: &Session, events: Vec<RowEvent>) -> Result<(Vec<Task>, Keys
             keys.entry(key.definition.oid).or_insert_with(|| Arc::clone(key));
             tasks.push(Task { constraint: key.definition.oid, child: key.child, number, what });
         };
-        for key in &of_table.referenced_by {
+        for key in of_table.referenced_by.iter().filter(|key| !key.definition.is_action_disabled) {
             add_gone(key, &event, &mut add);
         }
-        for key in &of_table.references {
+        for key in of_table.references.iter().filter(|key| !key.definition.is_check_disabled) {
             let Some(new) = &event.new else { continue };
             let values = key.child_values(new);
             let is_same = event.old.as_ref().is_some_and(|old| key.child_values(old) == values);

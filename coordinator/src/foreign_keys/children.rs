@@ -11,7 +11,6 @@ use common::columns;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::Timestamp;
-use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use futures::StreamExt;
 use query::context::StatementContext;
@@ -35,8 +34,6 @@ const KEYS_BY_INDEX: usize = 1_024;
 const KEYS_BY_SCAN: usize = 16_384;
 /// So many integers may be looked for as a range.
 const DENSE_FROM: i64 = 8;
-/// Memory that the rows found may take.
-const ROWS_BYTES_MAX: usize = 512 << 20;
 
 /// A referenced row that is gone, or has another key now.
 pub(super) struct Gone {
@@ -121,7 +118,7 @@ pub(super) async fn find(session: &mut Session, key: &CompiledKey, gone: &[Gone]
     let wanted: HashSet<&Bytes> = gone.iter().map(|gone| &gone.canonical).collect();
     let context = newest(session).await?;
     let at_once = if has_access(session, &target, key) { KEYS_BY_INDEX } else { KEYS_BY_SCAN };
-    let mut children = Vec::new();
+    let (mut children, memory) = (Vec::new(), query::memory::Reservation::new("the referencing rows"));
     let mut in_order: Vec<&Gone> = gone.iter().collect();
     in_order.sort_by(|a, b| a.canonical.cmp(&b.canonical));
     for chunk in in_order.chunks(at_once) {
@@ -135,14 +132,9 @@ pub(super) async fn find(session: &mut Session, key: &CompiledKey, gone: &[Gone]
             return Err(Report::internal("the search for referencing rows is another statement"));
         };
         let mut stream = run_plan(session, &context, &delete.source, &prepared.bound.parameters, &values).await?;
-        let mut bytes = 0;
         while let Some(batch) = stream.next().await {
             let batch = batch?;
-            bytes += batch.get_array_memory_size();
-            if bytes > ROWS_BYTES_MAX {
-                return Err(Report::new(SqlState::OUT_OF_MEMORY, "out of memory")
-                    .with_detail(format!("The rows that reference what has changed take more than {ROWS_BYTES_MAX} bytes.")));
-            }
+            memory.grow(batch.get_array_memory_size())?;
             read(&batch, &target, key, &wanted, &mut children)?;
         }
     }

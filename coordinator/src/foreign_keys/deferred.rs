@@ -157,7 +157,7 @@ fn named(session: &Session, name: &sqlparser::ast::ObjectName, deferred: bool) -
     }
     let path = schema.map_or_else(|| settings.search_path.to_vec(), |schema| vec![schema]);
     for schema in path.iter().filter_map(|name| state.schema_named(name)) {
-        let tables: Vec<_> = state.tables().filter(|table| table.schema == schema.oid).collect();
+        let tables: Vec<_> = state.tables_in(schema.oid).collect();
         let uniques: Vec<_> =
             tables.iter().flat_map(|table| table.uniques.iter().filter(|u| u.name == bare).map(|u| (u.oid, table.timing_of(u)))).collect();
         let is_other = uniques.iter().any(|(_, timing)| timing.is_none())

@@ -29,7 +29,7 @@ pub(super) fn pg_trigger(reading: &Reading<'_>) -> Vec<Row> {
             text(&trigger.name),
             oid(trigger.function),
             Datum::Int2(kind),
-            text(if trigger.is_enabled { "O" } else { "D" }),
+            text(trigger.enabled_code()),
             FALSE, // tgisinternal
             NONE,  // tgconstrrelid
             NONE,  // tgconstrindid
