@@ -3,6 +3,7 @@
 use memchr::{memchr, memchr2, memchr3};
 
 pub use crate::copy_reader::{CopyReader, CopyRow};
+use crate::encodings::Charset;
 
 /// FORMAT.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -31,6 +32,8 @@ pub struct CopyOptions {
     pub force_not_null: Vec<bool>,
     /// For each column whether csv input takes the NULL string for NULL even in quotes.
     pub force_null: Vec<bool>,
+    /// Of text and csv data. The reader converts from it; the writer's caller converts each row to it.
+    pub encoding: Charset,
 }
 
 impl CopyOptions {
@@ -48,6 +51,7 @@ impl CopyOptions {
             force_quote: Vec::new(),
             force_not_null: Vec::new(),
             force_null: Vec::new(),
+            encoding: Charset::UTF8,
         }
     }
 }

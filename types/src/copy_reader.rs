@@ -2,7 +2,8 @@
 //!
 //! Two steps: find where a row ends (which may need the next chunk), then cut it into fields. A field that has nothing to unescape is a
 //! slice of the chunk's copy; the others are unescaped into one buffer for the row. Scanning goes on where it stopped when a chunk
-//! arrives, so no byte is looked at twice.
+//! arrives, so no byte is looked at twice. Data in another encoding becomes UTF-8 as it arrives, because a byte of a multi-byte character
+//! may look like a delimiter.
 
 use std::ops::Range;
 
@@ -117,6 +118,10 @@ pub struct CopyReader {
     unescaped: Vec<u8>,
     /// The row that is being taken apart.
     taking: Range<usize>,
+    /// Input that is not converted yet: the start of a character whose end is in the next chunk.
+    unconverted: Vec<u8>,
+    /// Why conversion stopped where the buffer ends; reported after the rows before that place.
+    conversion_error: Option<ValueError>,
 }
 
 fn bad(message: impl Into<String>) -> ValueError {
@@ -148,12 +153,14 @@ impl CopyReader {
             spans: Vec::new(),
             unescaped: Vec::new(),
             taking: 0..0,
+            unconverted: Vec::new(),
+            conversion_error: None,
         }
     }
 
     /// Takes the next piece of the data.
     pub fn push(&mut self, chunk: &[u8]) {
-        if self.ended {
+        if self.ended || self.conversion_error.is_some() {
             return;
         }
         if self.row == self.buffer.len() {
@@ -163,7 +170,14 @@ impl CopyReader {
         }
         self.at -= self.row;
         self.row = 0;
-        self.buffer.extend_from_slice(chunk);
+        if self.options.format == CopyFormat::Binary || !self.options.encoding.converts() {
+            return self.buffer.extend_from_slice(chunk);
+        }
+        self.unconverted.extend_from_slice(chunk);
+        match self.options.encoding.decode_prefix(&self.unconverted, &mut self.buffer) {
+            Ok(used) => drop(self.unconverted.drain(..used)),
+            Err(error) => self.conversion_error = Some(error),
+        }
     }
 
     /// The number of the line (for the binary format, of the row) that was read last, from 1; the header counts.
@@ -198,7 +212,7 @@ impl CopyReader {
                     let message = format!("row of COPY data is longer than {ROW_BYTES_MAX} bytes");
                     return Err(ValueError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
                 }
-                Found::NeedMore => return Ok(None),
+                Found::NeedMore => return self.conversion_error.clone().map_or(Ok(None), Err),
                 Found::End => {
                     self.ended = true;
                     return Ok(None);
@@ -218,7 +232,11 @@ impl CopyReader {
 
     /// Tells that there is no more data, and reads the last row if it had no line end. To be called until it answers `None`.
     pub fn finish(&mut self) -> Result<Option<CopyRow<'_>>, ValueError> {
-        self.finished = true;
+        if self.conversion_error.is_none() && !self.unconverted.is_empty() {
+            self.conversion_error = self.options.encoding.decode(&self.unconverted, &mut self.buffer).err();
+        }
+        // A row that a bad character cuts short is no last row.
+        self.finished = self.conversion_error.is_none();
         self.next_row()
     }
 
@@ -397,7 +415,11 @@ impl CopyReader {
         };
         let count = i16::from_be_bytes(*count);
         if count == -1 {
-            return Ok(Found::End);
+            return match data.len() {
+                3.. => Err(bad("received copy data after EOF marker")),
+                _ if self.finished => Ok(Found::End),
+                _ => Ok(Found::NeedMore),
+            };
         }
         if usize::try_from(count).ok() != Some(self.columns) {
             return Err(bad(format!("row field count is {count}, expected {}", self.columns)));

@@ -1,9 +1,12 @@
 //! Bytes as text and back: `encode` and `decode`, `convert_from` and `convert_to`.
 
-use common::sqlstate::SqlState;
-use encoding_rs::Encoding;
+mod charset;
+mod single_byte;
 
-use crate::character_sets;
+use common::sqlstate::SqlState;
+
+pub use self::charset::Charset;
+use self::charset::invalid_sequence;
 use crate::error::ValueError;
 
 /// base64 breaks its lines after so many characters.
@@ -161,66 +164,22 @@ fn from_escapes(text: &str) -> Result<Vec<u8>, ValueError> {
     }
 }
 
-/// The encodings that text converts from and to.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Charset {
-    Utf8,
-    Latin1,
-    Ascii,
-    /// One that the library knows, and PostgreSQL's name for it.
-    Other(&'static Encoding, &'static str),
-}
-
 fn charset(name: &str, role: &str) -> Result<Charset, ValueError> {
-    let known = character_sets::name(character_sets::number(name));
-    let label = match known {
-        "UTF8" => return Ok(Charset::Utf8),
-        "LATIN1" => return Ok(Charset::Latin1),
-        "SQL_ASCII" => return Ok(Charset::Ascii),
-        "" => return Err(bad(format!("invalid {role}encoding name \"{name}\""))),
-        "EUC_JP" => "euc-jp",
-        "EUC_CN" => "gbk",
-        "EUC_KR" | "UHC" => "euc-kr",
-        "LATIN2" => "iso-8859-2",
-        "LATIN3" => "iso-8859-3",
-        "LATIN4" => "iso-8859-4",
-        "LATIN5" => "iso-8859-9",
-        "LATIN6" => "iso-8859-10",
-        "LATIN7" => "iso-8859-13",
-        "LATIN8" => "iso-8859-14",
-        "LATIN9" => "iso-8859-15",
-        "LATIN10" => "iso-8859-16",
-        "WIN866" => "ibm866",
-        "KOI8R" => "koi8-r",
-        "KOI8U" => "koi8-u",
-        "SJIS" => "shift_jis",
-        // `ISO_8859_5`, `WIN1251`, `GBK`.
-        other => &match other.strip_prefix("WIN") {
-            Some(page) => format!("windows-{page}"),
-            None => other.replace('_', "-"),
-        },
-    };
-    let unsupported = || ValueError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("conversion with encoding \"{name}\" is not supported"));
-    Encoding::for_label(label.as_bytes()).map(|encoding| Charset::Other(encoding, known)).ok_or_else(unsupported)
+    Charset::named(name).unwrap_or_else(|| Err(bad(format!("invalid {role}encoding name \"{name}\""))))
 }
 
 /// Bytes in an encoding as text.
 pub fn convert_from(bytes: &[u8], name: &str) -> Result<String, ValueError> {
-    match charset(name, "source ")? {
-        Charset::Latin1 if !bytes.contains(&0) => Ok(bytes.iter().copied().map(char::from).collect()),
-        Charset::Latin1 => Err(invalid_sequence("LATIN1", &[0])),
-        Charset::Ascii if bytes.contains(&0) => Err(invalid_sequence("SQL_ASCII", &[0])),
-        Charset::Utf8 | Charset::Ascii => checked_utf8(bytes),
-        Charset::Other(_, name) if bytes.contains(&0) => Err(invalid_sequence(name, &[0])),
-        Charset::Other(encoding, name) => match encoding.decode_without_bom_handling_and_without_replacement(bytes) {
-            Some(text) => Ok(text.into_owned()),
-            None => {
-                let is_wrong = |end: &usize| encoding.decode_without_bom_handling_and_without_replacement(&bytes[..*end]).is_none();
-                let end = (1..=bytes.len()).find(is_wrong).unwrap_or(bytes.len());
-                Err(untranslatable(&bytes[end - 1..end], name, "UTF8"))
-            }
-        },
+    let source = charset(name, "source ")?;
+    if source.name() == "SQL_ASCII" && bytes.contains(&0) {
+        return Err(invalid_sequence(source.name(), &[0]));
     }
+    if !source.converts() {
+        return checked_utf8(bytes);
+    }
+    let mut text = Vec::with_capacity(bytes.len());
+    source.decode(bytes, &mut text)?;
+    checked_utf8(&text)
 }
 
 /// How many characters bytes are in an encoding.
@@ -231,44 +190,17 @@ pub fn length_in(bytes: &[u8], name: &str) -> Result<i32, ValueError> {
 
 /// Text as bytes in an encoding.
 pub fn convert_to(text: &str, name: &str) -> Result<Vec<u8>, ValueError> {
-    match charset(name, "destination ")? {
-        Charset::Utf8 | Charset::Ascii => Ok(text.as_bytes().to_vec()),
-        Charset::Latin1 => text.chars().map(|c| u8::try_from(c).map_err(|_| lost(c, "LATIN1"))).collect(),
-        Charset::Other(encoding, name) => match encoding.encode(text) {
-            (bytes, _, false) => Ok(bytes.into_owned()),
-            (_, _, true) => Err(match text.chars().find(|c| encoding.encode(c.encode_utf8(&mut [0; 4])).2) {
-                Some(c) => lost(c, name),
-                None => ValueError::new(SqlState::INTERNAL_ERROR, "a text is lost and none of its characters"),
-            }),
-        },
-    }
+    let mut bytes = Vec::with_capacity(text.len());
+    charset(name, "destination ")?.encode(text.as_bytes(), &mut bytes)?;
+    Ok(bytes)
 }
 
 /// Bytes from one encoding in another.
 pub fn convert(bytes: &[u8], from: &str, to: &str) -> Result<Vec<u8>, ValueError> {
     let (source, target) = (charset(from, "source ")?, charset(to, "destination ")?);
     // SQL_ASCII says nothing of its bytes: they need only be valid where they go.
-    let from = if source == Charset::Ascii { to } else { from };
-    if target == Charset::Ascii { Ok(bytes.to_vec()) } else { convert_to(&convert_from(bytes, from)?, to) }
-}
-
-/// A character that another encoding does not have.
-fn lost(c: char, to: &str) -> ValueError {
-    untranslatable(c.encode_utf8(&mut [0; 4]).as_bytes(), "UTF8", to)
-}
-
-fn untranslatable(bytes: &[u8], from: &str, to: &str) -> ValueError {
-    let message = format!("character with byte sequence {} in encoding \"{from}\" has no equivalent in encoding \"{to}\"", listed(bytes));
-    ValueError::new(SqlState::UNTRANSLATABLE_CHARACTER, message)
-}
-
-fn listed(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("0x{b:02x}")).collect::<Vec<_>>().join(" ")
-}
-
-fn invalid_sequence(encoding: &str, bytes: &[u8]) -> ValueError {
-    let message = format!("invalid byte sequence for encoding \"{encoding}\": {}", listed(bytes));
-    ValueError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, message)
+    let from = if source.name() == "SQL_ASCII" { to } else { from };
+    if target.name() == "SQL_ASCII" { Ok(bytes.to_vec()) } else { convert_to(&convert_from(bytes, from)?, to) }
 }
 
 /// A text from bytes; 22021 when they are none of UTF8.
