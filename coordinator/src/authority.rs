@@ -43,6 +43,8 @@ pub struct Authority {
     session: Identity,
     /// SET ROLE.
     role: Option<Identity>,
+    /// What RESET ROLE goes back to.
+    default_role: Option<Identity>,
     /// The owner of the function that runs, if it runs with his rights.
     definer: Option<Identity>,
     /// Somebody else makes that code run, and finds nothing of it when it has ended.
@@ -54,7 +56,21 @@ pub struct Authority {
 impl Authority {
     /// Of a client that has just connected.
     pub fn of_login(login: Identity) -> Self {
-        Self { session: login.clone(), login, role: None, definer: None, is_restricted: false, as_of: CatalogVersion(0) }
+        Self {
+            session: login.clone(),
+            login,
+            role: None,
+            default_role: None,
+            definer: None,
+            is_restricted: false,
+            as_of: CatalogVersion(0),
+        }
+    }
+
+    /// The same for a session that begins with the setting `role`.
+    pub fn with_default_role(&self, state: &CatalogState, name: &str) -> Result<Self, Report> {
+        let authority = self.with(state, "role", Some(name))?;
+        Ok(Self { default_role: authority.role.clone(), ..authority })
     }
 
     /// The same with the roles as the catalog has them now; `None` while it is what it was. Whether the client is a superuser was decided when it came.
@@ -67,6 +83,7 @@ impl Authority {
             login: Identity { is_superuser: self.login.is_superuser, ..now(&self.login) },
             session: now(&self.session),
             role: self.role.as_ref().map(now),
+            default_role: self.default_role.as_ref().map(now),
             definer: self.definer.as_ref().map(now),
             is_restricted: self.is_restricted,
             as_of: state.version(),
@@ -124,7 +141,8 @@ impl Authority {
             state.role_named(name).map(|role| Identity::of(role)).ok_or_else(missing)
         };
         if name == "role" {
-            let role = value.filter(|name| *name != "none").map(named).transpose()?;
+            let Some(value) = value else { return Ok(Self { role: self.default_role.clone(), ..self.clone() }) };
+            let role = (value != "none").then(|| named(value)).transpose()?;
             return match &role {
                 Some(role) if !state.is_member_of(self.session.oid, role.oid) => denied("role", &role.name),
                 _ => Ok(Self { role, ..self.clone() }),
@@ -134,7 +152,7 @@ impl Authority {
         if session.oid != self.login.oid && !self.login.is_superuser {
             return denied("session authorization", &session.name);
         }
-        Ok(Self { session, role: None, ..self.clone() })
+        Ok(Self { session, role: self.default_role.clone().filter(|_| value.is_none()), ..self.clone() })
     }
 
     fn refuse_in_definer(&self, setting: &str) -> Result<(), Report> {
@@ -167,7 +185,7 @@ impl Session {
 
     /// SET ROLE; `None`: NONE.
     pub fn set_role(&mut self, local: bool, name: Option<&str>) -> Result<(), Report> {
-        self.set_authority(local, "role", name)
+        self.set_authority(local, "role", name.or(Some("none")))
     }
 
     /// SET SESSION AUTHORIZATION; `None`: DEFAULT.

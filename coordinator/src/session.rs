@@ -360,6 +360,12 @@ impl Session {
                 }
                 continue;
             }
+            if change.name.starts_with("transaction_")
+                && let Some(done) = transaction_control::set_mode_by_name(self, &change.name, &change.value)
+            {
+                self.notices.extend(done.err());
+                continue;
+            }
             if is_over {
                 self.settings.know(&change.name);
                 continue;
@@ -443,7 +449,8 @@ impl Session {
 
     /// The modes of the transaction, or those that the next one will have.
     pub fn modes(&self) -> Modes {
-        self.transaction.modes().unwrap_or_else(|| self.settings.default_modes())
+        let modes = self.transaction.modes().unwrap_or_else(|| self.settings.default_modes());
+        Modes { read_only: modes.read_only || (!self.entered.is_empty() && self.settings.is_read_only_by_function()), ..modes }
     }
 
     /// The settings with those that follow the transaction.

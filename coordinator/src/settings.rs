@@ -1,7 +1,8 @@
 //! The session's settings (PostgreSQL's GUCs): their names, defaults, checks and what they mean to the rest.
 //!
 //! A setting is a row of [`registry`]. Those with a meaning here are parsed when they are set, so that a wrong value fails with PostgreSQL's
-//! words at SET; those without one are kept and shown, because drivers set them.
+//! words at SET; those without one are kept and shown, because drivers set them. A setting that concerns integrity or access
+//! has its effect, or refuses the values that would need one.
 
 mod registry;
 mod values;
@@ -9,17 +10,22 @@ mod values;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use catalog::roles::FIRST_USER_OID;
+use catalog::state::CatalogState;
 use common::error::Report;
 use common::sqlstate::SqlState;
 pub use common::version::SERVER_VERSION;
 use functions::context::SessionSettings;
 use query::freshness::IndexFreshness;
+use sql::accesses::Accesses;
+use types::encodings::Charset;
 use types::format_settings::FormatSettings;
 use types::settings_text;
 
-use self::registry::{Kind, REGISTRY, definition};
+use self::registry::{Definition, Kind, REGISTRY, definition};
 pub use self::values::parse_bool;
 use self::values::{check, fixed, general, invalid, parse_duration, without_unit};
 use crate::authority::{Authority, Identity};
@@ -41,7 +47,33 @@ pub struct Settings {
     authority: Authority,
     row_security: bool,
     null_equals: bool,
+    is_replica: bool,
+    restricts_views: bool,
+    exits_on_error: bool,
+    client_encoding: Charset,
+    keepalive: Keepalive,
     database: Arc<str>,
+    revision: Revision,
+}
+
+/// Identifies a state of the settings: equal revisions have equal values, also across copies and rollbacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Revision(u64);
+
+impl Revision {
+    fn next() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self(NEXT.fetch_add(1, Ordering::Relaxed))
+    }
+}
+
+/// `tcp_keepalives_*` and `tcp_user_timeout`; `None` means the operating system's default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Keepalive {
+    pub idle: Option<Duration>,
+    pub interval: Option<Duration>,
+    pub count: Option<u32>,
+    pub user_timeout: Option<Duration>,
 }
 
 /// The settings that bound waits; `None` means without a bound.
@@ -101,7 +133,13 @@ impl Settings {
             authority: Authority::of_login(Identity::bootstrap(user)),
             row_security: true,
             null_equals: false,
+            is_replica: false,
+            restricts_views: false,
+            exits_on_error: false,
+            client_encoding: Charset::UTF8,
+            keepalive: Keepalive::default(),
             database: database.into(),
+            revision: Revision::next(),
         };
         settings.refresh("search_path", "\"$user\", public").expect("the default search path is valid");
         settings
@@ -182,6 +220,9 @@ impl Settings {
     /// Gives the session other rights; the schema of the user's name is another one then.
     pub fn set_authority(&mut self, authority: Authority) {
         let before = std::mem::replace(&mut self.authority, authority);
+        if before.session() != self.authority.session() {
+            self.revision = Revision::next();
+        }
         if before.current() == self.authority.current() {
             return;
         }
@@ -193,6 +234,48 @@ impl Settings {
     /// Whether policies leave out rows; otherwise they are an error.
     pub fn has_row_security(&self) -> bool {
         self.row_security
+    }
+
+    /// Whether `session_replication_role` is `replica`.
+    pub fn is_replica(&self) -> bool {
+        self.is_replica
+    }
+
+    /// 55000 for a statement that uses a user-defined view although `restrict_nonsystem_relation_kind` forbids that.
+    pub fn restricted_view(&self, state: &CatalogState, accesses: &Accesses) -> Option<Report> {
+        let mut used = accesses.relations.iter().filter(|access| self.restricts_views && access.relation >= FIRST_USER_OID);
+        let view = used.find_map(|access| state.view(access.relation))?;
+        Some(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("access to non-system view \"{}\" is restricted", view.name)))
+    }
+
+    /// Whether a function's SET clause has switched `transaction_read_only` on. SET and `set_config` change the transaction's modes instead.
+    pub fn is_read_only_by_function(&self) -> bool {
+        self.values.get("transaction_read_only").is_some_and(|value| value == "on")
+    }
+
+    /// Whether every error ends the session.
+    pub fn exits_on_error(&self) -> bool {
+        self.exits_on_error
+    }
+
+    /// The encoding of the texts that the client sends and receives.
+    pub fn client_encoding(&self) -> Charset {
+        self.client_encoding
+    }
+
+    /// How a client that has vanished is detected.
+    pub fn keepalive(&self) -> Keepalive {
+        self.keepalive
+    }
+
+    /// Changes whenever a built-in setting does.
+    pub fn revision(&self) -> Revision {
+        self.revision
+    }
+
+    /// Records the value of a setting that the server's configuration decides.
+    pub fn set_fixed(&mut self, name: &'static str, value: String) {
+        self.defaults.insert(name.to_owned(), value);
     }
 
     /// The database that the client asked for.
@@ -277,14 +360,27 @@ impl Settings {
             }
             return Err(unknown(name));
         };
-        if known.context == "superuser" && !self.authority.current().is_superuser {
-            let message = format!("permission denied to set parameter \"{}\"", known.name);
-            return Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        self.check_privilege(known)?;
+        if known.is_fixed() {
+            // Setting it to what it is does no harm, and drivers do.
+            return if value.eq_ignore_ascii_case(&self.show(known.name)?) { Ok(()) } else { Err(fixed(known)) };
         }
         let value = check(known, &name.to_ascii_lowercase(), value, &self.format)?;
         self.refresh(known.name, &value)?;
         self.values.insert(known.name.to_owned(), value);
         Ok(())
+    }
+
+    /// Whether the current role has the privilege to change a setting.
+    pub fn may_set(&self, name: &str) -> bool {
+        definition(name).is_none_or(|known| self.check_privilege(known).is_ok())
+    }
+
+    fn check_privilege(&self, known: &Definition) -> Result<(), Report> {
+        if known.context != "superuser" || self.authority.current().is_superuser {
+            return Ok(());
+        }
+        Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied to set parameter \"{}\"", known.name)))
     }
 
     /// Sets what RESET goes back to: the client's startup parameters.
@@ -299,6 +395,11 @@ impl Settings {
 
     /// Back to the default.
     pub fn reset(&mut self, name: &str) -> Result<(), Report> {
+        definition(name).map_or(Ok(()), |known| self.check_privilege(known))?;
+        self.restore_default(name)
+    }
+
+    fn restore_default(&mut self, name: &str) -> Result<(), Report> {
         let Some(known) = definition(name) else {
             let key = name.to_ascii_lowercase();
             if !name.contains('.') {
@@ -338,12 +439,13 @@ impl Settings {
         let names: Vec<String> = self.values.keys().cloned().collect();
         for name in names {
             // A default was valid when it became one.
-            let _ = self.reset(&name);
+            let _ = self.restore_default(&name);
         }
     }
 
     /// Brings what is derived from a setting up to date.
     fn refresh(&mut self, name: &str, value: &str) -> Result<(), Report> {
+        self.revision = Revision::next();
         match name {
             "DateStyle" => {
                 let (format, order) = settings_text::parse_date_style(value, &self.format)?;
@@ -362,6 +464,14 @@ impl Settings {
             "row_security" => self.row_security = value == "on",
             "array_nulls" => self.format.array_nulls = value == "on",
             "transform_null_equals" => self.null_equals = value == "on",
+            "session_replication_role" => self.is_replica = value == "replica",
+            "restrict_nonsystem_relation_kind" => self.restricts_views = restricts_views(value)?,
+            "exit_on_error" => self.exits_on_error = value == "on",
+            "client_encoding" => self.client_encoding = Charset::named(value).ok_or_else(|| invalid(name, value))??,
+            "tcp_keepalives_idle" => self.keepalive.idle = seconds(name, value),
+            "tcp_keepalives_interval" => self.keepalive.interval = seconds(name, value),
+            "tcp_keepalives_count" => self.keepalive.count = value.parse().ok().filter(|count| *count > 0),
+            "tcp_user_timeout" => self.keepalive.user_timeout = bound(value),
             "deadlock_timeout" => self.timeouts.deadlock = bound(value),
             "lock_timeout" => self.timeouts.lock = bound(value),
             "statement_timeout" => self.timeouts.statement = bound(value),
@@ -374,10 +484,12 @@ impl Settings {
         }
         let format = &self.format;
         self.binding_key = format!(
-            "{}|{}|{}|{}|{:?}|{:?}|{:?}|{:?}|{:?}",
+            "{}|{}|{}|{}|{}|{}|{:?}|{:?}|{:?}|{:?}|{:?}",
             self.authority.current().oid,
             self.row_security,
             self.null_equals,
+            self.is_replica,
+            self.restricts_views,
             format.array_nulls,
             self.search_path,
             format.time_zone,
@@ -393,6 +505,21 @@ impl Settings {
 /// A duration setting as a bound; 0 turns it off.
 fn bound(value: &str) -> Option<Duration> {
     parse_duration(value).filter(|millis| *millis > 0).map(Duration::from_millis)
+}
+
+/// The same for a setting that counts seconds.
+fn seconds(name: &str, value: &str) -> Option<Duration> {
+    without_unit(definition(name)?, value).parse().ok().filter(|seconds| *seconds > 0).map(Duration::from_secs)
+}
+
+/// Whether a value of `restrict_nonsystem_relation_kind` lists views. There are no foreign tables to restrict.
+fn restricts_views(value: &str) -> Result<bool, Report> {
+    let wrong = |detail: String| invalid("restrict_nonsystem_relation_kind", value).with_detail(detail);
+    let kinds = split_identifiers(value).ok_or_else(|| wrong("List syntax is invalid.".to_owned()))?;
+    match kinds.iter().find(|kind| !matches!(kind.to_ascii_lowercase().as_str(), "view" | "foreign-table")) {
+        Some(unknown) => Err(wrong(format!("Unrecognized key word: \"{unknown}\"."))),
+        None => Ok(kinds.iter().any(|kind| kind.eq_ignore_ascii_case("view"))),
+    }
 }
 
 fn unknown(name: &str) -> Report {

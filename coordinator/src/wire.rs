@@ -1,8 +1,10 @@
 //! PostgreSQL's protocol, version 3: connections, messages, and how they drive a [`Session`].
 //!
-//! - [`startup`]: from a new socket to an admitted client, or to an answered cancel request.
+//! - [`startup`]: from a new [`socket`] to an authenticated client, or to an answered cancel request. [`tls`], [`policy`], [`authentication`],
+//!   [`scram`] and [`throttle`] are its parts; [`admission`] then opens the session.
 //! - [`connection`]: bytes in, bytes out, whole messages. pgwire gives the messages their form; the loop is ours, because a statement
 //!   runs while its connection is watched (for a client that goes, a cancel, a time limit), and rows go out as they come.
+//!   [`messages`] and [`transcoder`] convert texts from and to the client's encoding.
 //! - [`client`]: the loop: one message after the other. [`simple`], [`extended`]: the two ways of sending statements.
 //! - [`portal`]: a statement with its parameters, and its rows as far as they were sent. [`rows`]: values as DataRow.
 //! - [`copy`]: the data of COPY in both directions. [`guard`]: what ends a statement before its time.
@@ -10,61 +12,84 @@
 //! Invariants: rows are encoded into one buffer that is flushed at [`connection::FLUSH_BYTES`], so a result of any size takes constant
 //! memory; a client that does not read stops its statement, and nothing else; garbage ends its own connection with 08P01.
 
+mod admission;
+mod authentication;
 mod client;
 mod connection;
 mod copy;
 mod extended;
 mod guard;
+mod messages;
+mod policy;
 mod portal;
 mod rows;
+mod scram;
 mod simple;
+mod socket;
 mod startup;
+mod throttle;
+mod tls;
+pub(crate) mod transcoder;
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use common::sqlstate::SqlState;
+use futures::StreamExt;
+use futures::stream::{BoxStream, select_all};
+use tokio::net::{TcpListener, UnixListener};
+use tokio_stream::wrappers::{TcpListenerStream, UnixListenerStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::admission::Registration;
+pub use self::authentication::Access;
+use self::client::Client;
+use self::connection::{Connection, ConnectionError};
+pub use self::policy::{Policy, Rule, superuser_has_password};
+use self::socket::Socket;
+use self::throttle::{Entry, Unauthenticated};
+pub use self::tls::{Tls, TlsFiles};
 use crate::coordinator::Coordinator;
 use crate::peers::tell_alive;
 use crate::schema_changes::tend_schema_changes;
+use crate::session::Session;
 use crate::session_locks::keep_sessions;
 use crate::snapshots::tell_oldest;
 use crate::transaction::keep_transactions_alive;
 
-/// A client has this long to say who it is.
-const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
-/// Sockets that have not said who they are, at once; one more is closed.
-const STARTING_MAX: usize = 1_000;
+/// A client has this long to prove who it is.
+const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// Its session is opened within this time, though the catalog may be slow.
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(60);
 /// Before accepting goes on after an error, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// Where clients connect, and who of them gets in.
+pub struct Listeners {
+    pub tcp: TcpListener,
+    pub unix: Vec<UnixListener>,
+    pub access: Arc<Access>,
+}
+
 impl Coordinator {
     /// Serves clients until `stop`, then ends their connections and waits for them.
-    pub async fn serve(self: Arc<Self>, listener: TcpListener, stop: CancellationToken) {
+    pub async fn serve(self: Arc<Self>, listeners: Listeners, stop: CancellationToken) {
         let keeping = common::tasks::spawn("keep_alive", keep_transactions_alive(Arc::clone(&self), stop.clone()));
         let keeping_sessions = common::tasks::spawn("keep_sessions", keep_sessions(Arc::clone(&self), stop.clone()));
         let tending = common::tasks::spawn("schema_changes", tend_schema_changes(Arc::clone(&self), stop.clone()));
         common::tasks::spawn("alive", tell_alive(Arc::clone(&self), stop.clone()));
         common::tasks::spawn("oldest_snapshot", tell_oldest(Arc::clone(&self), stop.clone()));
         let clients = TaskTracker::new();
-        let starting = Arc::new(Semaphore::new(STARTING_MAX));
-        loop {
-            let accepted = tokio::select! {
-                () = stop.cancelled() => break,
-                accepted = listener.accept() => accepted,
-            };
+        let unauthenticated = Arc::new(Unauthenticated::default());
+        let mut sockets = sockets(listeners.tcp, listeners.unix);
+        while let Some(Some(accepted)) = stop.run_until_cancelled(sockets.next()).await {
             match accepted {
-                Ok((stream, _)) => {
-                    let Ok(permit) = Arc::clone(&starting).try_acquire_owned() else { continue };
-                    let (coordinator, stop) = (Arc::clone(&self), stop.clone());
-                    common::tasks::spawn(
-                        "client",
-                        clients.track_future(async move { serve_client(coordinator, stream, stop, permit).await }),
-                    );
+                Ok(socket) => {
+                    let serving =
+                        serve_client(Arc::clone(&self), Arc::clone(&listeners.access), socket, unauthenticated.enter(), stop.clone());
+                    common::tasks::spawn("client", clients.track_future(serving));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "a connection could not be accepted");
@@ -72,6 +97,7 @@ impl Coordinator {
                 }
             }
         }
+        drop(sockets);
         clients.close();
         clients.wait().await;
         for task in [keeping, keeping_sessions, tending] {
@@ -82,43 +108,56 @@ impl Coordinator {
     }
 }
 
-async fn serve_client(
-    coordinator: Arc<Coordinator>,
-    stream: TcpStream,
-    stop: CancellationToken,
-    permit: tokio::sync::OwnedSemaphorePermit,
-) {
-    if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, "a connection was lost at once");
+/// The new connections of all listeners.
+fn sockets(tcp: TcpListener, unix: Vec<UnixListener>) -> BoxStream<'static, io::Result<Socket>> {
+    // A connection that cannot be set up was lost at once; that is no reason to pause.
+    let tcp =
+        TcpListenerStream::new(tcp).filter_map(|accepted| std::future::ready(accepted.map(|stream| Socket::tcp(stream).ok()).transpose()));
+    let unix = unix.into_iter().map(|listener| UnixListenerStream::new(listener).map(|accepted| accepted.map(Socket::unix)).boxed());
+    select_all(unix.chain([tcp.boxed()])).boxed()
+}
+
+async fn serve_client(coordinator: Arc<Coordinator>, access: Arc<Access>, socket: Socket, entry: Entry, stop: CancellationToken) {
+    let mut connection = Connection::new(socket);
+    let Some(opened) = stop.run_until_cancelled(Box::pin(open_session(&coordinator, &access, &mut connection, entry))).await else {
         return;
-    }
-    let starting = tokio::select! {
-        () = stop.cancelled() => return,
-        started = tokio::time::timeout(STARTUP_TIMEOUT, startup::start(&coordinator, stream)) => started,
     };
-    drop(permit);
-    let client = match starting {
-        Ok(Ok(Some(client))) => client,
-        Ok(Ok(None)) | Err(_) => return,
-        Ok(Err(error)) => {
-            tracing::debug!(%error, "a client did not start");
-            return;
+    let (session, registration) = match opened {
+        Ok(Some(opened)) => opened,
+        Ok(None) => return,
+        Err(ConnectionError::Io(error)) => return tracing::debug!(%error, "a client did not start"),
+        Err(ConnectionError::Fatal(report)) => {
+            // A wrong password is in the log already, with its reason.
+            if report.sqlstate != SqlState::INVALID_PASSWORD {
+                tracing::warn!(client = connection.client_name(), reason = report.message, "login failed");
+            }
+            return drop(connection.farewell(&report).await);
         }
     };
-    let connected = client.connected();
-    let _stop_with_the_node = {
-        let connected = Arc::clone(&connected);
-        common::tasks::spawn("client_stop", async move {
-            tokio::select! {
-                () = stop.cancelled() => connected.connection.cancel(),
-                () = connected.connection.cancelled() => {}
-            }
-        })
-    };
-    if let Err(error) = Box::pin(client.run()).await {
+    let ended = registration.connected.connection.clone();
+    common::tasks::spawn("client_stop", async move {
+        if ended.run_until_cancelled(stop.cancelled()).await.is_some() {
+            ended.cancel();
+        }
+    });
+    if let Err(error) = Box::pin(Client::new(connection, session).run()).await {
         tracing::debug!(%error, "a client's connection ended");
     }
-    connected.connection.cancel();
-    coordinator.disconnect(connected.pid);
+    drop(registration);
     crate::ddl::temporary::drop_abandoned(&coordinator).await;
+}
+
+/// `None` for a cancel request, and for a client that has left or had to make room.
+async fn open_session(
+    coordinator: &Arc<Coordinator>,
+    access: &Access,
+    connection: &mut Connection,
+    entry: Entry,
+) -> Result<Option<(Session, Registration)>, ConnectionError> {
+    let starting = tokio::time::timeout(AUTHENTICATION_TIMEOUT, startup::start(coordinator, access, connection));
+    let Some(started) = entry.evicted.run_until_cancelled(starting).await else { return Ok(None) };
+    let Some(login) = started.map_err(io::Error::from)?? else { return Ok(None) };
+    drop(entry);
+    let admitting = tokio::time::timeout(ADMISSION_TIMEOUT, admission::admit(coordinator, login, connection.socket().ends()));
+    Ok(Some(admitting.await.map_err(io::Error::from)??))
 }

@@ -3,7 +3,8 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum};
+use serde::Deserialize;
 
 /// What stands under the whole program's help.
 const MORE_HELP: &str = "\
@@ -18,7 +19,8 @@ A cluster, each node a process of its own:
 
 The order does not matter, and nodes may come later. On several machines, --rpc is an address that the others reach, or --advertise names one.
 Each command's options: partita COMMAND --help. Ctrl-C and SIGTERM stop a node cleanly; a second one at once.
-Connections are trusted: listen on other addresses than loopback only in a network that you trust.";
+Clients on this machine are trusted. Others need a password as soon as the superuser has one: PARTITA_PASSWORD sets it.
+Without --cluster-tls, whoever reaches an --rpc address can read and change everything.";
 
 /// A PostgreSQL-compatible distributed SQL database. Without a command: `start`.
 #[derive(Debug, Parser)]
@@ -82,11 +84,34 @@ pub(crate) struct CommonArguments {
     pub(crate) log: Option<String>,
 }
 
+#[derive(Clone, Copy, Debug, Deserialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Auth {
+    Trust,
+    Password,
+}
+
 #[derive(Debug, Default, Args)]
 pub(crate) struct ClientArguments {
     /// Where PostgreSQL's clients connect; port 0 takes a free one [default: 127.0.0.1:5432].
     #[arg(long, env = "PARTITA_LISTEN", value_name = "HOST:PORT")]
     pub(crate) listen: Option<String>,
+    /// Directories for Unix sockets, separated by commas; empty for none [default: /var/run/postgresql and /tmp, where possible].
+    #[arg(long, env = "PARTITA_SOCKET_DIR", value_name = "DIR")]
+    pub(crate) socket_dir: Option<String>,
+    /// What every client must prove [default: nothing on this machine; a password elsewhere, once the superuser has one,
+    /// which PARTITA_PASSWORD sets].
+    #[arg(long, env = "PARTITA_AUTH", value_name = "METHOD")]
+    pub(crate) auth: Option<Auth>,
+    /// The server's certificate chain (PEM): clients may use TLS. SIGHUP reads it again.
+    #[arg(long, env = "PARTITA_TLS_CERT", value_name = "FILE")]
+    pub(crate) tls_cert: Option<PathBuf>,
+    /// The private key of that certificate (PEM).
+    #[arg(long, env = "PARTITA_TLS_KEY", value_name = "FILE")]
+    pub(crate) tls_key: Option<PathBuf>,
+    /// The authorities that sign clients' certificates (PEM); `hba` in the configuration file says who needs one.
+    #[arg(long, env = "PARTITA_TLS_CLIENT_CA", value_name = "FILE")]
+    pub(crate) tls_client_ca: Option<PathBuf>,
     /// Connections at once [default: 2000].
     #[arg(long, env = "PARTITA_CONNECTIONS_MAX", value_name = "N")]
     pub(crate) connections_max: Option<u64>,

@@ -2,12 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
+use coordinator::wire::{Policy, Rule, TlsFiles};
 use serde::Deserialize;
 
 use crate::arguments::{
-    Arguments, CatalogArguments, ClientArguments, Command, CommonArguments, CoordinatorArguments, StartArguments, WorkerArguments,
+    Arguments, Auth, CatalogArguments, ClientArguments, Command, CommonArguments, CoordinatorArguments, StartArguments, WorkerArguments,
 };
 use crate::error::{ServerError, plain};
+use crate::listeners::clients::invalid;
 
 const DATA: &str = "partita-data";
 const LISTEN: &str = "127.0.0.1:5432";
@@ -43,6 +45,12 @@ pub(crate) enum Settings {
 #[derive(Debug)]
 pub(crate) struct ClientSettings {
     pub(crate) listen: String,
+    /// `None`: the default ones, where that is possible.
+    pub(crate) socket_directories: Option<Vec<PathBuf>>,
+    pub(crate) policy: Policy,
+    /// The file that decides the policy, unless an argument does.
+    pub(crate) policy_file: Option<PathBuf>,
+    pub(crate) tls: Option<TlsFiles>,
     pub(crate) connections_max: usize,
     pub(crate) memory_bytes_max: usize,
 }
@@ -90,6 +98,12 @@ struct File {
     log: Option<String>,
     data: Option<PathBuf>,
     listen: Option<String>,
+    socket_dir: Option<String>,
+    auth: Option<Auth>,
+    hba: Option<Vec<String>>,
+    tls_cert: Option<PathBuf>,
+    tls_key: Option<PathBuf>,
+    tls_client_ca: Option<PathBuf>,
     connections_max: Option<u64>,
     memory_mb: Option<u64>,
     workers: Option<u64>,
@@ -114,6 +128,27 @@ impl File {
             let message = error.message().replace('\n', " ");
             line.map_or(message.clone(), |line| format!("line {line}: {message}"))
         })
+    }
+
+    fn policy(&self) -> Result<Policy, ServerError> {
+        let rule = |line: &String| line.parse::<Rule>().map_err(|cause| invalid(&format!("the hba rule \"{line}\""), &cause));
+        match (self.auth, &self.hba) {
+            (Some(_), Some(_)) => Err(invalid("both auth and hba", "the configuration file can have only one of them")),
+            (_, Some(lines)) => lines.iter().map(rule).collect::<Result<_, _>>().map(Policy::Rules),
+            (auth, None) => Ok(auth.map(simple_policy).unwrap_or_default()),
+        }
+    }
+}
+
+/// What a configuration file says now about authentication.
+pub(crate) fn load_policy(path: &Path) -> Result<Policy, ServerError> {
+    File::load(Some(path))?.policy()
+}
+
+fn simple_policy(auth: Auth) -> Policy {
+    match auth {
+        Auth::Trust => Policy::Trust,
+        Auth::Password => Policy::Password,
     }
 }
 
@@ -145,7 +180,7 @@ impl Config {
 }
 
 fn start(arguments: StartArguments, file: File) -> Result<StartSettings, ServerError> {
-    let client = client(arguments.client, &file)?;
+    let client = client(arguments.client, &file, arguments.common.config)?;
     Ok(StartSettings {
         data: arguments.data.or(file.data).unwrap_or_else(|| DATA.into()),
         workers: arguments.workers.or(file.workers).map(|n| within("workers", n, 1, WORKERS_MAX)).transpose()?.map(small),
@@ -175,7 +210,7 @@ fn worker(arguments: WorkerArguments, file: File) -> Result<WorkerSettings, Serv
 }
 
 fn coordinator(arguments: CoordinatorArguments, file: File) -> Result<CoordinatorSettings, ServerError> {
-    let client = client(arguments.client, &file)?;
+    let client = client(arguments.client, &file, arguments.common.config)?;
     Ok(CoordinatorSettings {
         join: arguments.join.or(file.join).unwrap_or_else(|| CATALOG_RPC.to_owned()),
         cluster_tls: arguments.cluster.cluster_tls.or(file.cluster_tls),
@@ -185,13 +220,28 @@ fn coordinator(arguments: CoordinatorArguments, file: File) -> Result<Coordinato
     })
 }
 
-fn client(arguments: ClientArguments, file: &File) -> Result<ClientSettings, ServerError> {
+fn client(arguments: ClientArguments, file: &File, path: Option<PathBuf>) -> Result<ClientSettings, ServerError> {
     let connections = arguments.connections_max.or(file.connections_max).unwrap_or(CONNECTIONS);
+    let directories = |list: &String| list.split(',').map(str::trim).filter(|name| !name.is_empty()).map(PathBuf::from).collect();
     Ok(ClientSettings {
+        socket_directories: arguments.socket_dir.as_ref().or(file.socket_dir.as_ref()).map(directories),
+        policy: arguments.auth.map_or_else(|| file.policy(), |auth| Ok(simple_policy(auth)))?,
+        policy_file: path.filter(|_| arguments.auth.is_none()),
+        tls: tls(&arguments, file)?,
         listen: arguments.listen.or_else(|| file.listen.clone()).unwrap_or_else(|| LISTEN.to_owned()),
         connections_max: size(within("connections_max", connections, 1, CONNECTIONS_MAX)?),
         memory_bytes_max: memory(arguments.memory_mb.or(file.memory_mb))?,
     })
+}
+
+fn tls(arguments: &ClientArguments, file: &File) -> Result<Option<TlsFiles>, ServerError> {
+    let given = |argument: &Option<PathBuf>, key: &Option<PathBuf>| argument.as_ref().or(key.as_ref()).cloned();
+    let client_authorities = given(&arguments.tls_client_ca, &file.tls_client_ca);
+    match (given(&arguments.tls_cert, &file.tls_cert), given(&arguments.tls_key, &file.tls_key)) {
+        (Some(certificate), Some(key)) => Ok(Some(TlsFiles { certificate, key, client_authorities })),
+        (None, None) if client_authorities.is_none() => Ok(None),
+        _ => Err(invalid("TLS", "it needs both --tls-cert and --tls-key")),
+    }
 }
 
 fn memory(asked_mb: Option<u64>) -> Result<usize, ServerError> {
@@ -236,7 +286,7 @@ mod tests {
     #[test]
     fn the_example_has_every_key_and_says_the_defaults() {
         let untouched = File::parse(EXAMPLE).unwrap();
-        assert!(format!("{untouched:?}").matches("None").count() == 11, "{untouched:?}");
+        assert!(format!("{untouched:?}").matches("None").count() == 17, "{untouched:?}");
         let is_key = |line: &str| line.strip_prefix("# ").is_some_and(|l| l.split_once(" = ").is_some_and(|(k, _)| !k.contains(' ')));
         let switched_on: Vec<&str> = EXAMPLE.lines().map(|l| if is_key(l) { &l[2..] } else { l }).collect();
         let all = File::parse(&switched_on.join("\n")).unwrap();

@@ -2,6 +2,7 @@
 
 pub(crate) mod certs;
 pub(crate) mod clients;
+mod unix_sockets;
 
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -1,6 +1,9 @@
 //! A blocking client of the simple protocol that gives everything that the server says: types of columns, command tags, all fields of errors,
 //! notices. Other clients hide some of it.
 
+pub mod psql;
+pub mod raw;
+
 use std::fmt;
 use std::io::{Read, Write};
 use std::net::TcpStream;

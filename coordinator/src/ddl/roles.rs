@@ -509,7 +509,8 @@ fn alter_settings(work: &mut Work<'_>, role: Option<&RoleName>, database: Option
 pub(super) fn change_values(settings: &Settings, values: &mut Vec<(String, String)>, change: &SettingChange) -> Result<(), Report> {
     let (name, value) = match change {
         SettingChange::ResetAll => {
-            values.clear();
+            // What only a superuser may set, only a superuser takes away.
+            values.retain(|(name, _)| !settings.may_set(name));
             return Ok(());
         }
         SettingChange::Reset(name) => (name.clone(), None),
@@ -523,7 +524,7 @@ pub(super) fn change_values(settings: &Settings, values: &mut Vec<(String, Strin
     if let Some(value) = &value {
         settings.clone().set(&name, value)?;
     } else {
-        settings.show(&name)?;
+        settings.clone().reset(&name)?;
     }
     match (values.iter().position(|(known, _)| *known == canonical), value) {
         (Some(at), Some(value)) => values[at].1 = value,

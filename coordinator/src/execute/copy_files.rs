@@ -1,7 +1,9 @@
 //! Files of the server as the source or the target of COPY.
 //!
-//! There are no passwords yet: only clients on the server's own machine may name files.
+//! Only clients on the server's own machine may name files.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use catalog::roles::{READ_SERVER_FILES, WRITE_SERVER_FILES};
@@ -57,7 +59,14 @@ pub(crate) async fn create(path: &Path) -> Result<File, Report> {
     if !path.is_absolute() {
         return Err(Report::new(SqlState::INVALID_NAME, "relative path not allowed for COPY to file"));
     }
-    File::create(path).await.map_err(|error| {
+    let creating = async {
+        match File::create_new(path).await {
+            // The server's umask is for its data directory; others may read this file, as in PostgreSQL.
+            Ok(file) => file.set_permissions(Permissions::from_mode(0o644)).await.map(|()| file),
+            Err(_) => File::create(path).await,
+        }
+    };
+    creating.await.map_err(|error| {
         let hint =
             "COPY TO instructs the PostgreSQL server process to write a file. You may want a client-side facility such as psql's \\copy.";
         failed(&error, &format!("could not open file \"{}\" for writing", path.display())).with_hint(hint)

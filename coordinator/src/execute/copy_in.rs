@@ -28,6 +28,7 @@ use crate::system_views::SystemContext;
 use crate::target_table::TargetTable;
 use crate::target_tree::Member;
 use crate::triggers::{Event, Written, fire_for_statement, instead_of, of_table, of_view};
+use crate::wire::transcoder::Transcoder;
 use query::row_expression::RowExpression;
 
 /// A line is shown in an error's context up to this many bytes, as in PostgreSQL.
@@ -96,6 +97,8 @@ struct RowDecoder {
     header_is_due: bool,
     /// What stands for NULL.
     null: String,
+    /// For the texts in binary data.
+    transcoder: Option<Transcoder>,
 }
 
 /// Checks the statement and makes ready for the data.
@@ -130,7 +133,8 @@ pub fn begin(session: &mut Session, outer: &Prepared, tree: &Statement) -> Resul
         table.columns.iter().map(|at| (table.relation.columns[*at].name.clone(), table.relation.columns[*at].ty)).collect();
     let names: Vec<&str> = fields.iter().map(|(name, _)| name.as_str()).collect();
     let all_columns: Vec<&str> = table.relation.columns.iter().map(|column| column.name.as_str()).collect();
-    let shape = CopyShape { relation: &table.relation.name, columns: &names, all_columns: &all_columns, is_from: true };
+    let client_encoding = session.settings.client_encoding();
+    let shape = CopyShape { relation: &table.relation.name, columns: &names, all_columns: &all_columns, is_from: true, client_encoding };
     let clauses = outer.statement.copy.as_deref().cloned().unwrap_or_default();
     let mut options = copy_options(&clauses.options, &shape)?;
     let condition = clauses.condition.map(|wanted| condition(&wanted, &table, &settings, lookup)).transpose()?;
@@ -151,7 +155,9 @@ pub fn begin(session: &mut Session, outer: &Prepared, tree: &Statement) -> Resul
             (Some(target), Writer::Table(RowWriter::new(targets)), written, has_consequences)
         }
     };
-    let rows = RowDecoder { name: table.relation.name.clone(), target, format, sources, fields, condition, header_is_due, null };
+    let transcoder = Transcoder::of(session);
+    let rows =
+        RowDecoder { name: table.relation.name.clone(), target, format, sources, fields, condition, header_is_due, null, transcoder };
     let ends_block = has_consequences && session.open_block(true);
     Ok(CopyIn { file, reader, rows, writer, ends_block, written, has_begun: false })
 }
@@ -339,7 +345,10 @@ impl RowDecoder {
     fn value(&self, row: &CopyRow<'_>, field: usize, settings: &FormatSettings) -> Result<Datum, ValueError> {
         let ty = self.fields[field].1;
         if self.format == CopyFormat::Binary {
-            return row.bytes(field).map_or(Ok(Datum::Null), |bytes| binary::parse(bytes, ty));
+            return row.bytes(field).map_or(Ok(Datum::Null), |bytes| match &self.transcoder {
+                Some(transcoder) => binary::parse(&transcoder.decode(bytes, ty, true)?, ty),
+                None => binary::parse(bytes, ty),
+            });
         }
         row.text(field)?.map_or(Ok(Datum::Null), |text| text_input::parse(text, ty, settings))
     }

@@ -4,6 +4,7 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use sql::copy_syntax::{CopyOption, CopyValue, refused};
 use types::copy::{CopyFormat, CopyOptions};
+use types::encodings::Charset;
 
 fn wrong(message: impl Into<String>) -> Report {
     Report::new(SqlState::FEATURE_NOT_SUPPORTED, message)
@@ -21,6 +22,8 @@ pub struct CopyShape<'a> {
     /// The names of all columns of the relation.
     pub all_columns: &'a [&'a str],
     pub is_from: bool,
+    /// The encoding of the data unless an option names one.
+    pub client_encoding: Charset,
 }
 
 /// Reads the options of a statement.
@@ -30,7 +33,7 @@ pub fn copy_options(options: &[CopyOption], shape: &CopyShape<'_>) -> Result<Cop
             return Err(refused(option, SqlState::SYNTAX_ERROR, "conflicting or redundant options"));
         }
     }
-    let mut read = CopyOptions::new(format(options)?);
+    let mut read = CopyOptions { encoding: shape.client_encoding, ..CopyOptions::new(format(options)?) };
     let mut escape = None;
     for option in options {
         match option.name.as_str() {
@@ -47,7 +50,7 @@ pub fn copy_options(options: &[CopyOption], shape: &CopyShape<'_>) -> Result<Cop
             "force_quote" => read.force_quote = chosen(option, read.format, shape)?,
             "force_not_null" => read.force_not_null = chosen(option, read.format, shape)?,
             "force_null" => read.force_null = chosen(option, read.format, shape)?,
-            "encoding" => encoding(option)?,
+            "encoding" => read.encoding = encoding(option)?,
             other => return Err(refused(option, SqlState::SYNTAX_ERROR, format!("option \"{other}\" not recognized"))),
         }
     }
@@ -127,14 +130,9 @@ fn csv_byte(option: &CopyOption, format: CopyFormat) -> Result<u8, Report> {
     byte(option, format)
 }
 
-fn encoding(option: &CopyOption) -> Result<(), Report> {
-    let name = text(option)?;
-    let plain: String = name.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase();
-    if matches!(plain.as_str(), "utf8" | "unicode" | "sqlascii") {
-        Ok(())
-    } else {
-        Err(Report::unsupported(format!("COPY encoding \"{name}\"")))
-    }
+fn encoding(option: &CopyOption) -> Result<Charset, Report> {
+    let unknown = || refused(option, SqlState::INVALID_PARAMETER_VALUE, "argument to option \"encoding\" must be a valid encoding name");
+    Ok(Charset::named(text(option)?).ok_or_else(unknown)??)
 }
 
 /// For each copied column whether an option names it.

@@ -78,7 +78,13 @@ pub async fn begin(session: &mut Session, outer: &Prepared, tree: &Statement) ->
     let names: Vec<&str> = prepared.columns().iter().map(|c| c.name.as_str()).collect();
     let all_columns: Vec<&str> = relation.iter().flat_map(|relation| &relation.columns).map(|column| column.name.as_str()).collect();
     let relation = relation.as_deref().map_or("", |relation| &relation.name);
-    let shape = CopyShape { relation, columns: &names, all_columns: &all_columns, is_from: false };
+    let shape = CopyShape {
+        relation,
+        columns: &names,
+        all_columns: &all_columns,
+        is_from: false,
+        client_encoding: session.settings.client_encoding(),
+    };
     let options = copy_options(&clauses.options, &shape)?;
     let result = match &prepared.bound.statement {
         BoundStatement::Query { query: bound, .. } => query::execute(session, &prepared, bound, &[]).await?,

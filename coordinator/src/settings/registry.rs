@@ -33,7 +33,6 @@ pub(super) enum Kind {
     DateStyle,
     TimeZone,
     IndexFreshness,
-    /// Only UTF8.
     Encoding,
 }
 

@@ -2,6 +2,7 @@
 
 use common::error::Report;
 use common::sqlstate::SqlState;
+use types::encodings::Charset;
 use types::format_settings::FormatSettings;
 use types::settings_text;
 
@@ -37,10 +38,17 @@ pub(super) fn fixed(known: &Definition) -> Report {
 
 /// The value in the form in which SHOW prints it. What it leaves open stays as in `current`. `name` is the setting's as the statement has it.
 pub(super) fn check(known: &Definition, name: &str, value: &str, current: &FormatSettings) -> Result<String, Report> {
-    if known.is_fixed() {
-        // Setting it to what it is does no harm, and drivers do.
-        return if value.eq_ignore_ascii_case(&known.default) { Ok(known.default.clone()) } else { Err(fixed(known)) };
-    }
+    let value = normalized(known, name, value, current)?;
+    let needs_an_effect = match known.name {
+        "ignore_checksum_failure" | "zero_damaged_pages" => value == "on",
+        "backslash_quote" => value == "off",
+        "session_preload_libraries" | "local_preload_libraries" => !value.is_empty(),
+        _ => false,
+    };
+    if needs_an_effect { Err(Report::unsupported(format!("the value \"{value}\" of parameter \"{}\"", known.name))) } else { Ok(value) }
+}
+
+fn normalized(known: &Definition, name: &str, value: &str, current: &FormatSettings) -> Result<String, Report> {
     match &known.kind {
         Kind::Text if known.name == "timezone_abbreviations" && value != known.default => {
             Err(Report::unsupported(format!("the set of time zone abbreviations \"{value}\"")))
@@ -83,14 +91,7 @@ pub(super) fn check(known: &Definition, name: &str, value: &str, current: &Forma
         Kind::IndexFreshness => parse_freshness(value)
             .map(|_| value.to_ascii_lowercase())
             .ok_or_else(|| invalid(name, value).with_hint("Available values: strong, session, any, or a duration such as \"500ms\".")),
-        Kind::Encoding => {
-            let plain: String = value.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase();
-            match plain.as_str() {
-                "utf8" | "unicode" => Ok("UTF8".to_owned()),
-                _ if types::character_sets::number(value) < 0 => Err(invalid(known.name, value)),
-                _ => Err(Report::unsupported(format!("client encoding \"{value}\""))),
-            }
-        }
+        Kind::Encoding => Ok(Charset::named(value).ok_or_else(|| invalid(known.name, value))??.name().to_owned()),
     }
 }
 

@@ -6,18 +6,18 @@ use std::sync::Arc;
 
 use common::error::Report;
 use common::sqlstate::SqlState;
-use pgwire::messages::response::{CommandComplete, EmptyQueryResponse, NotificationResponse, ReadyForQuery, TransactionStatus};
-use pgwire::messages::startup::ParameterStatus;
+use pgwire::messages::response::{CommandComplete, EmptyQueryResponse, ReadyForQuery, TransactionStatus};
+use pgwire::messages::startup::{BackendKeyData, SecretKey};
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 use rpc::coordinator_api::SessionState;
-use sql::bound::BoundStatement;
 
-use crate::coordinator::ConnectedSession;
 use crate::execute::transaction_control::end_implicit;
-use crate::prepared::Prepared;
 use crate::session::Session;
+use crate::settings::Revision;
 use crate::wire::connection::{Connection, ConnectionError, is_wanted};
-use crate::wire::guard::{Failure, shut_down, without_panic};
+use crate::wire::extended::SYNC;
+use crate::wire::guard::{Failure, Guard, shut_down, without_panic};
+use crate::wire::messages::Incoming;
 use crate::wire::portal::Portal;
 
 /// A client and its connection.
@@ -27,18 +27,27 @@ pub(super) struct Client {
     pub(super) portals: HashMap<String, Portal>,
     /// What the client was told of the settings that it is told of.
     reported: Vec<(&'static str, String)>,
+    /// The state of the settings that the client and the socket know.
+    revision: Option<Revision>,
     /// An extended statement has failed: messages up to the next Sync are passed over.
     skipping: bool,
 }
 
 impl Client {
+    /// Welcomes a client that was admitted.
     pub(super) fn new(connection: Connection, session: Session) -> Self {
-        let reported = session.settings.reported().collect();
-        Self { connection, session, portals: HashMap::new(), reported, skipping: false }
+        let key = BackendKeyData::new(session.connected.pid, SecretKey::I32(session.connected.secret));
+        let mut client = Self { connection, session, portals: HashMap::new(), reported: Vec::new(), revision: None, skipping: false };
+        client.publish_settings();
+        client.connection.put(&PgWireBackendMessage::BackendKeyData(key));
+        client.connection.put(&PgWireBackendMessage::ReadyForQuery(ReadyForQuery::new(TransactionStatus::Idle)));
+        client.connection.flush_soon();
+        client
     }
 
-    pub(super) fn connected(&self) -> Arc<ConnectedSession> {
-        Arc::clone(&self.session.connected)
+    /// The limits of a statement that begins now.
+    pub(super) fn guard(&self) -> Guard {
+        Guard::new(&self.session, false).watching(&self.connection)
     }
 
     /// Serves the client until it goes or has to go.
@@ -57,13 +66,19 @@ impl Client {
             self.session.renew_authority();
             self.session.asked_micros.get_or_insert_with(|| self.session.coordinator.clock.unix_micros());
             match message {
-                PgWireFrontendMessage::Terminate(_) => return Ok(()),
-                PgWireFrontendMessage::Sync(_) => self.sync().await?,
+                Incoming::Message(PgWireFrontendMessage::Terminate(_)) => return Ok(()),
+                Incoming::Message(PgWireFrontendMessage::Sync(_)) => self.sync().await?,
                 _ if self.skipping => {}
-                PgWireFrontendMessage::Query(query) => self.simple_query(&query.query).await?,
-                message => {
+                Incoming::Message(PgWireFrontendMessage::Query(query)) => self.simple_query(&query.query).await?,
+                Incoming::Message(message) => {
                     let result = without_panic(self.extended(message)).await;
                     self.or_skip(result)?;
+                }
+                Incoming::Refused { report, stands_alone } => {
+                    self.or_skip(Err(Failure::Statement(report)))?;
+                    if stands_alone {
+                        self.sync().await?;
+                    }
                 }
             }
         }
@@ -72,7 +87,7 @@ impl Client {
     /// Carries out a message of the extended protocol.
     async fn extended(&mut self, message: PgWireFrontendMessage) -> Result<(), Failure> {
         match message {
-            PgWireFrontendMessage::Parse(parse) => self.parse(parse)?,
+            PgWireFrontendMessage::Parse(parse) => self.guard().compute(|| self.parse(parse))?,
             PgWireFrontendMessage::Bind(bind) => self.bind(bind)?,
             PgWireFrontendMessage::Describe(describe) => {
                 self.describe(describe.target_type, describe.name.as_deref().unwrap_or_default())?
@@ -95,7 +110,11 @@ impl Client {
     }
 
     /// The next message, unless the client is idle for too long or its connection is ended.
-    async fn next_message(&mut self) -> Result<Option<PgWireFrontendMessage>, ConnectionError> {
+    async fn next_message(&mut self) -> Result<Option<Incoming>, ConnectionError> {
+        // Messages that have arrived already do not outlive the session; only a Sync that acknowledges finished work does.
+        if self.session.connected.connection.is_cancelled() && (self.session.transaction.is_begun() || !self.connection.next_is(SYNC)) {
+            return Err(shut_down().into());
+        }
         let timeouts = self.session.settings.timeouts();
         let in_block = self.session.transaction.is_explicit();
         let limit = if in_block { timeouts.idle_in_transaction } else { timeouts.idle };
@@ -131,8 +150,7 @@ impl Client {
             return;
         }
         for message in self.session.coordinator.notifications.take(self.session.connected.pid) {
-            let (pid, channel, payload) = (message.pid, message.channel.clone(), message.payload.clone());
-            self.connection.put(&PgWireBackendMessage::NotificationResponse(NotificationResponse::new(pid, channel, payload)));
+            self.connection.put_texts(b'A', &message.pid.to_be_bytes(), [&message.channel, &message.payload]);
         }
     }
 
@@ -142,7 +160,7 @@ impl Client {
             Ok(()) => Ok(()),
             Err(Failure::Connection(error)) => Err(error),
             Err(Failure::Statement(report)) => {
-                self.failed(&report);
+                self.failed(&report)?;
                 // Drivers wait for the error behind a Flush, which is passed over like the rest.
                 self.connection.flush_soon();
                 self.skipping = true;
@@ -151,38 +169,45 @@ impl Client {
         }
     }
 
-    /// A statement failed: the client is told, and an open block takes nothing more.
-    pub(super) fn failed(&mut self, report: &Report) {
+    /// A statement failed: the client is told, and an open block takes nothing more. `Err` if that ends the session.
+    pub(super) fn failed(&mut self, report: &Report) -> Result<(), ConnectionError> {
         self.session.statement_failed();
         self.connection.cut_unfinished();
         self.put_notices();
-        self.connection.put_error(report, false);
+        let is_terminated = report.sqlstate == SqlState::ADMIN_SHUTDOWN && self.session.connected.connection.is_cancelled();
+        if is_terminated || self.session.settings.exits_on_error() {
+            return Err(report.clone().into());
+        }
+        self.connection.put_error(report);
+        Ok(())
     }
 
     async fn sync(&mut self) -> Result<(), ConnectionError> {
         let succeeded = !std::mem::take(&mut self.skipping);
-        self.end_statements(succeeded).await;
-        Ok(())
+        self.end_statements(succeeded).await
     }
 
     /// The end of a simple query or of a pipeline: what they did together commits, and the client may send the next.
-    pub(super) async fn end_statements(&mut self, succeeded: bool) {
+    pub(super) async fn end_statements(&mut self, succeeded: bool) -> Result<(), ConnectionError> {
         if self.session.transaction.is_begun()
-            && let Err(report) = Box::pin(end_implicit(&mut self.session, succeeded)).await
+            && !self.session.transaction.is_explicit()
+            && let Err(report) = Box::pin(self.end_implicit_block(succeeded)).await
         {
-            self.failed(&report);
+            self.failed(&report)?;
         }
         self.session.end_transaction_locks().await;
         if !self.session.transaction.is_begun()
             && let Err(report) = self.session.end_notifications(succeeded).await
         {
-            self.failed(&report);
+            self.failed(&report)?;
         }
         if !self.session.transaction.is_explicit() {
             self.portals.clear();
             self.session.cursors.end_block(true);
         }
+        self.session.take_over_settings();
         self.put_notices();
+        self.publish_settings();
         self.session.asked_micros = None;
         let status = match (self.session.transaction.is_explicit(), self.session.transaction.is_failed()) {
             (true, true) => TransactionStatus::Error,
@@ -201,6 +226,22 @@ impl Client {
         }
         self.connection.put(&PgWireBackendMessage::ReadyForQuery(ReadyForQuery::new(status)));
         self.connection.flush_soon();
+        Ok(())
+    }
+
+    /// Commits or rolls back an implicit block. Its deferred triggers can be interrupted like a statement.
+    async fn end_implicit_block(&mut self, succeeded: bool) -> Result<(), Report> {
+        if !succeeded {
+            return end_implicit(&mut self.session, succeeded).await;
+        }
+        let report = match self.guard().writing(true).run(&mut self.connection, end_implicit(&mut self.session, true)).await {
+            Ok(()) => return Ok(()),
+            Err(Failure::Statement(report)) => *report,
+            // The next read finds that the connection has ended.
+            Err(Failure::Connection(_)) => shut_down(),
+        };
+        end_implicit(&mut self.session, false).await?;
+        Err(report)
     }
 
     /// Sends the notices that statements have left.
@@ -217,22 +258,30 @@ impl Client {
         }
     }
 
-    /// Tells the end of a statement, and the settings that it has changed.
-    pub(super) fn complete(&mut self, prepared: &Prepared, tag: Option<String>) {
+    /// Tells the end of a statement. An encoding that it has set holds from the next message on.
+    pub(super) fn complete(&mut self, tag: Option<String>) {
+        self.connection.set_encoding(self.session.settings.client_encoding());
         self.put_notices();
-        if matches!(prepared.bound.statement, BoundStatement::Utility(_)) {
-            self.put_changed_settings();
-        }
         self.connection.put(&match tag {
             Some(tag) => PgWireBackendMessage::CommandComplete(CommandComplete::new(tag)),
             None => PgWireBackendMessage::EmptyQueryResponse(EmptyQueryResponse::new()),
         });
     }
 
-    fn put_changed_settings(&mut self) {
-        let now: Vec<(&'static str, String)> = self.session.settings.reported().collect();
-        for (name, value) in now.iter().zip(&self.reported).filter(|(now, before)| now != before).map(|(now, _)| now) {
-            self.connection.put(&PgWireBackendMessage::ParameterStatus(ParameterStatus::new((*name).to_owned(), value.clone())));
+    /// Tells the client and the socket of the settings that have changed, by whatever means: SET, `set_config`, the end of a transaction.
+    fn publish_settings(&mut self) {
+        let settings = &self.session.settings;
+        if self.revision.replace(settings.revision()) == Some(settings.revision()) {
+            return;
+        }
+        self.connection.set_encoding(settings.client_encoding());
+        self.connection.set_keepalive(settings.keepalive());
+        let now: Vec<(&'static str, String)> = settings.reported().collect();
+        for (name, value) in now.iter().filter(|setting| !self.reported.contains(setting)) {
+            self.connection.put_texts(b'S', &[], [name, value]);
+            if *name == "application_name" {
+                self.session.connected.application_name.lock().clone_from(value);
+            }
         }
         self.reported = now;
     }

@@ -1,15 +1,22 @@
 //! A client's socket: whole messages in, a buffer of messages out.
 
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use common::error::{Report, Severity};
 use common::sqlstate::SqlState;
-use pgwire::messages::response::{ErrorResponse, NoticeResponse};
-use pgwire::messages::{DecodeContext, PgWireBackendMessage, PgWireFrontendMessage};
+use pgwire::messages::response::SslResponse;
+use pgwire::messages::{DecodeContext, PgWireBackendMessage};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio_rustls::server::TlsStream;
+use tokio_util::either::Either;
+use types::encodings::Charset;
+
+use crate::settings::Keepalive;
+use crate::wire::messages::{Incoming, decode, fields};
+use crate::wire::socket::{Hangup, Socket};
+use crate::wire::tls::{Handshake, Tls};
 
 /// Output that is flushed although nothing asks for it.
 pub(super) const FLUSH_BYTES: usize = 64 << 10;
@@ -24,7 +31,9 @@ const LONG_MESSAGE_BYTES_MAX: usize = 0x3fff_ffff;
 /// The longest message of all other kinds, as in PostgreSQL.
 const SHORT_MESSAGE_BYTES_MAX: usize = 10_000;
 /// Kind and length before each message's body.
-const HEADER_BYTES: usize = 5;
+pub(super) const HEADER_BYTES: usize = 5;
+/// How long a client that does not read may hold up the end of its connection.
+const FAREWELL_WAIT: Duration = Duration::from_secs(5);
 
 /// Why a connection cannot go on.
 #[derive(Debug, thiserror::Error)]
@@ -39,6 +48,12 @@ pub(super) enum ConnectionError {
 impl ConnectionError {
     pub(super) fn violation(message: impl Into<String>) -> Self {
         Self::Fatal(Box::new(Report::new(SqlState::PROTOCOL_VIOLATION, message)))
+    }
+}
+
+impl From<Report> for ConnectionError {
+    fn from(report: Report) -> Self {
+        Self::Fatal(Box::new(report))
     }
 }
 
@@ -57,7 +72,12 @@ pub(super) fn is_wanted(severity: Severity, client_min_messages: &str) -> bool {
 /// A client's socket.
 #[derive(Debug)]
 pub(super) struct Connection {
-    stream: TcpStream,
+    socket: Socket,
+    /// The socket itself, or TLS over it.
+    stream: Either<Socket, Box<TlsStream<Socket>>>,
+    /// Of the texts in messages.
+    encoding: Charset,
+    keepalive: Keepalive,
     input: BytesMut,
     output: Vec<u8>,
     /// Where in the output a message begins that is being written.
@@ -72,12 +92,15 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(stream: TcpStream) -> Self {
+    pub(super) fn new(socket: Socket) -> Self {
         let mut decoding = DecodeContext::default();
         decoding.awaiting_frontend_ssl = false;
         decoding.awaiting_frontend_startup = false;
         Self {
-            stream,
+            stream: Either::Left(socket.clone()),
+            socket,
+            encoding: Charset::UTF8,
+            keepalive: Keepalive::default(),
             input: BytesMut::new(),
             output: Vec::new(),
             unfinished: None,
@@ -89,16 +112,57 @@ impl Connection {
         }
     }
 
-    /// The addresses of the client and of the server, as texts.
-    pub(super) fn ends(&self) -> [String; 2] {
-        [self.stream.peer_addr(), self.stream.local_addr()].map(|end| end.map(|address| address.to_string()).unwrap_or_default())
+    pub(super) fn socket(&self) -> &Socket {
+        &self.socket
+    }
+
+    /// The client's address and port, for the log.
+    pub(super) fn client_name(&self) -> String {
+        let [client, _] = self.socket.ends();
+        if client.is_empty() { "[local]".to_owned() } else { client }
+    }
+
+    /// For threads that compute a statement's result.
+    pub(super) fn hangup(&self) -> Hangup {
+        self.socket.hangup()
+    }
+
+    /// Accepts an SSLRequest, and shakes hands.
+    pub(super) async fn start_tls(&mut self, tls: &Tls) -> Result<Handshake, ConnectionError> {
+        // These bytes came in the clear, perhaps from somebody else, and would later pass for encrypted ones.
+        if !self.input.is_empty() {
+            return Err(ConnectionError::violation("received unencrypted data after SSL request"));
+        }
+        self.put(&PgWireBackendMessage::SslResponse(SslResponse::Accept));
+        self.flush().await?;
+        let (stream, handshake) = tls.accept(self.socket.clone()).await.inspect_err(|error| {
+            // A health check leaves without a word.
+            if error.kind() == io::ErrorKind::InvalidData {
+                tracing::warn!(client = self.client_name(), %error, "TLS handshake failed");
+            }
+        })?;
+        self.stream = Either::Right(stream);
+        Ok(handshake)
+    }
+
+    /// Of the messages from here on, in both directions.
+    pub(super) fn set_encoding(&mut self, encoding: Charset) {
+        self.encoding = encoding;
+    }
+
+    pub(super) fn set_keepalive(&mut self, keepalive: Keepalive) {
+        if std::mem::replace(&mut self.keepalive, keepalive) != keepalive
+            && let Err(error) = self.socket.set_keepalive(keepalive)
+        {
+            tracing::warn!(client = self.client_name(), %error, "the system refuses a session's TCP keepalive settings");
+        }
     }
 
     /// The next message; `None` when the client has closed the connection. What is due is flushed before it waits. May be dropped and called again.
-    pub(super) async fn receive(&mut self) -> Result<Option<PgWireFrontendMessage>, ConnectionError> {
+    pub(super) async fn receive(&mut self) -> Result<Option<Incoming>, ConnectionError> {
         loop {
             if let Some(frame) = self.next_frame()? {
-                return decode(frame, &self.decoding).map(Some);
+                return decode(frame, &self.decoding, self.encoding).map(Some);
             }
             if self.flush_due {
                 self.flush().await?;
@@ -126,6 +190,25 @@ impl Connection {
         }
     }
 
+    /// The body of the answer to an authentication request. Any other kind is refused at its first byte, so no long message is ever buffered.
+    pub(super) async fn receive_password(&mut self) -> Result<BytesMut, ConnectionError> {
+        loop {
+            match self.input.first() {
+                None | Some(b'p') => {}
+                Some(b'X') => break,
+                Some(other) => return Err(ConnectionError::violation(format!("expected password response, got message type {other}"))),
+            }
+            if let Some(mut frame) = self.next_frame()? {
+                return Ok(frame.split_off(HEADER_BYTES));
+            }
+            if !self.read().await? {
+                break;
+            }
+        }
+        // psql leaves like this to ask its user for the password.
+        Err(io::Error::from(io::ErrorKind::UnexpectedEof).into())
+    }
+
     async fn read(&mut self) -> io::Result<bool> {
         self.input.reserve(READ_BYTES);
         let count = self.stream.read_buf(&mut self.input).await?;
@@ -150,8 +233,8 @@ impl Connection {
         let kind = header[0];
         let length = u32::from_be_bytes([header[1], header[2], header[3], header[4]]) as usize;
         let longest = match kind {
-            b'Q' | b'P' | b'B' | b'd' => LONG_MESSAGE_BYTES_MAX,
-            b'D' | b'E' | b'C' | b'H' | b'S' | b'X' | b'c' | b'f' | b'p' | b'F' => SHORT_MESSAGE_BYTES_MAX,
+            b'Q' | b'P' | b'B' | b'd' | b'F' => LONG_MESSAGE_BYTES_MAX,
+            b'D' | b'E' | b'C' | b'H' | b'S' | b'X' | b'c' | b'f' | b'p' => SHORT_MESSAGE_BYTES_MAX,
             other => return Err(ConnectionError::violation(format!("invalid frontend message type {other}"))),
         };
         if !(4..=longest).contains(&length) {
@@ -168,7 +251,7 @@ impl Connection {
         self.input.first() == Some(&kind)
     }
 
-    /// Adds a message to the output.
+    /// Adds a message to the output whose texts, if it has any, are ASCII.
     pub(super) fn put(&mut self, message: &PgWireBackendMessage) {
         self.scratch.clear();
         match message.encode(&mut self.scratch) {
@@ -177,16 +260,40 @@ impl Connection {
         }
     }
 
-    /// Adds an error, or with `fatal` the last words before the connection ends.
-    pub(super) fn put_error(&mut self, report: &Report, fatal: bool) {
-        let severity = if fatal { "FATAL" } else { "ERROR" };
-        self.put(&PgWireBackendMessage::ErrorResponse(ErrorResponse::new(fields(report, severity))));
+    /// Adds an error. As in PostgreSQL, one that the client's encoding cannot express becomes the error of that.
+    pub(super) fn put_error(&mut self, report: &Report) {
+        let own = fields(report, "ERROR");
+        let lost = own.iter().find_map(|(_, text)| self.encoding.encode(text.as_bytes(), &mut Vec::new()).err());
+        self.put_fields(b'E', &lost.map_or(own, |lost| fields(&lost.into(), "ERROR")));
     }
 
     /// Adds a notice.
     pub(super) fn put_notice(&mut self, report: &Report) {
-        let word = report.notice_severity().word();
-        self.put(&PgWireBackendMessage::NoticeResponse(NoticeResponse::new(fields(report, word))));
+        self.put_fields(b'N', &fields(report, report.notice_severity().word()));
+    }
+
+    fn put_fields(&mut self, kind: u8, fields: &[(u8, String)]) {
+        let encoding = self.encoding;
+        self.put_raw(kind, |out| {
+            for (code, text) in fields {
+                out.push(*code);
+                put_text(encoding, text, out);
+            }
+            out.push(0);
+        });
+    }
+
+    /// Adds a message that is some bytes and then texts: ParameterStatus, NotificationResponse.
+    pub(super) fn put_texts(&mut self, kind: u8, head: &[u8], texts: [&str; 2]) {
+        let encoding = self.encoding;
+        self.put_raw(kind, |out| {
+            out.extend_from_slice(head);
+            texts.iter().for_each(|text| put_text(encoding, text, out));
+        });
+    }
+
+    pub(super) fn encoding(&self) -> Charset {
+        self.encoding
     }
 
     /// Adds a message of our own making: `body` appends its body.
@@ -200,18 +307,17 @@ impl Connection {
         self.unfinished = None;
     }
 
+    /// As [`Self::put_raw`], but a message whose body fails is left out.
+    pub(super) fn try_put_raw(&mut self, kind: u8, body: impl FnOnce(&mut Vec<u8>) -> Result<(), Report>) -> Result<(), Report> {
+        let start = self.output.len();
+        let mut result = Ok(());
+        self.put_raw(kind, |out| result = body(out));
+        result.inspect_err(|_| self.output.truncate(start))
+    }
+
     /// Takes back a message whose body a panic has cut short.
     pub(super) fn cut_unfinished(&mut self) {
         if let Some(start) = self.unfinished.take() {
-            self.output.truncate(start);
-        }
-    }
-
-    /// As [`Self::put_raw`], but a message without a body is left out.
-    pub(super) fn put_raw_unless_empty(&mut self, kind: u8, body: impl FnOnce(&mut Vec<u8>)) {
-        let start = self.output.len();
-        self.put_raw(kind, body);
-        if self.output.len() == start + HEADER_BYTES {
             self.output.truncate(start);
         }
     }
@@ -234,6 +340,7 @@ impl Connection {
                 count => self.sent += count,
             }
         }
+        self.stream.flush().await?;
         self.output.clear();
         self.output.shrink_to(KEPT_BYTES);
         (self.sent, self.flush_due) = (0, false);
@@ -247,64 +354,17 @@ impl Connection {
 
     /// The last words of a connection.
     pub(super) async fn farewell(&mut self, report: &Report) -> io::Result<()> {
-        self.put_error(report, true);
-        self.flush().await?;
-        self.stream.shutdown().await
+        self.put_fields(b'E', &fields(report, "FATAL"));
+        let sending = async {
+            self.flush().await?;
+            self.stream.shutdown().await
+        };
+        tokio::time::timeout(FAREWELL_WAIT, sending).await?
     }
 }
 
-/// Decodes one whole message. pgwire's decoders trust counts and lengths inside of a message; a message that lies is caught here.
-fn decode(mut frame: BytesMut, context: &DecodeContext) -> Result<PgWireFrontendMessage, ConnectionError> {
-    check_text(&frame)?;
-    let malformed = || ConnectionError::violation("invalid message format");
-    let decoded = catch_unwind(AssertUnwindSafe(|| PgWireFrontendMessage::decode(&mut frame, context)));
-    decoded.map_err(|_| malformed())?.map_err(|_| malformed())?.ok_or_else(malformed)
-}
-
-/// Statements are UTF-8: pgwire would put replacement characters in place of anything else.
-fn check_text(frame: &[u8]) -> Result<(), ConnectionError> {
-    let mut texts = frame[HEADER_BYTES..].split(|b| *b == 0);
-    let text = match frame[0] {
-        b'Q' => texts.next(),
-        b'P' => texts.nth(1),
-        _ => return Ok(()),
-    };
-    let bytes = text.unwrap_or_default();
-    match std::str::from_utf8(bytes) {
-        Ok(_) => Ok(()),
-        Err(error) => {
-            let rest = &bytes[error.valid_up_to()..];
-            let shown: Vec<String> = rest.iter().take(error.error_len().unwrap_or(rest.len())).map(|b| format!("0x{b:02x}")).collect();
-            let message = format!("invalid byte sequence for encoding \"UTF8\": {}", shown.join(" "));
-            Err(ConnectionError::Fatal(Box::new(Report::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, message))))
-        }
-    }
-}
-
-/// The fields of an ErrorResponse or NoticeResponse: the only place where a report takes the protocol's form.
-fn fields(report: &Report, severity: &str) -> Vec<(u8, String)> {
-    let mut fields = vec![
-        (b'S', severity.to_owned()),
-        (b'V', severity.to_owned()),
-        (b'C', report.sqlstate.as_str().to_owned()),
-        (b'M', report.message.clone()),
-    ];
-    let optional = [
-        (b'D', &report.detail),
-        (b'H', &report.hint),
-        (b'W', &report.context),
-        (b's', &report.schema),
-        (b't', &report.table),
-        (b'c', &report.column),
-        (b'd', &report.data_type),
-        (b'n', &report.constraint),
-    ];
-    fields.extend(optional.into_iter().filter_map(|(code, value)| value.clone().map(|v| (code, v.replace('\0', "")))));
-    if let Some(position) = report.position {
-        fields.push((b'P', position.to_string()));
-    }
-    if let Some((text, position)) = report.within.as_deref() {
-        fields.extend([(b'p', position.to_string()), (b'q', text.replace('\0', ""))]);
-    }
-    fields
+/// Appends a text and its end. A character that the client's encoding lacks becomes a question mark.
+fn put_text(encoding: Charset, text: &str, out: &mut Vec<u8>) {
+    encoding.encode_lossy(text, out);
+    out.push(0);
 }

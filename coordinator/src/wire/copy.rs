@@ -13,16 +13,17 @@ use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 use sql::bound::OutputColumn;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use types::copy::{CopyFormat, CopyOptions, CopyWriter};
+use types::encodings::Charset;
 
 use crate::execute::copy_files;
 use crate::execute::copy_in::CopyIn;
 use crate::execute::copy_out::CopyOut;
-use crate::prepared::Prepared;
 use crate::result::ResultStream;
 use crate::session::Session;
 use crate::wire::client::Client;
 use crate::wire::connection::{ConnectionError, FLUSH_BYTES};
 use crate::wire::guard::{Failure, Guard, shut_down};
+use crate::wire::messages::Incoming;
 use crate::wire::rows::ValueWriter;
 
 /// What is read from a file or written to one at a time.
@@ -39,6 +40,8 @@ fn shape(format: CopyFormat, columns: usize) -> (i8, i16, Vec<i16>) {
 struct Data {
     values: ValueWriter,
     writer: CopyWriter,
+    /// Of whole lines. Binary data has the client's encoding in its values.
+    encoding: Charset,
     scratch: Vec<u8>,
     spans: Vec<Option<Range<usize>>>,
 }
@@ -47,7 +50,23 @@ impl Data {
     fn new(options: CopyOptions, columns: &[OutputColumn], session: &Session) -> Self {
         let is_binary = options.format == CopyFormat::Binary;
         let values = ValueWriter::new(columns.iter().map(|c| c.ty).collect(), vec![is_binary; columns.len()], session);
-        Self { values, writer: CopyWriter::new(options), scratch: Vec::new(), spans: Vec::new() }
+        let encoding = if is_binary { Charset::UTF8 } else { options.encoding };
+        Self { values, writer: CopyWriter::new(options), encoding, scratch: Vec::new(), spans: Vec::new() }
+    }
+
+    fn header(&mut self, columns: &[OutputColumn]) -> Result<Vec<u8>, Report> {
+        let mut header = Vec::new();
+        self.writer.header(columns.iter().map(|c| c.name.as_str()), &mut header);
+        self.encode(0, &mut header)?;
+        Ok(header)
+    }
+
+    /// Converts the line at the end of `out`.
+    fn encode(&self, start: usize, out: &mut Vec<u8>) -> Result<(), Report> {
+        if self.encoding.converts() {
+            self.encoding.encode(&out.split_off(start), out)?;
+        }
+        Ok(())
     }
 
     fn row(&mut self, batch: &RecordBatch, row: usize, out: &mut Vec<u8>) -> Result<(), Report> {
@@ -60,19 +79,21 @@ impl Data {
                 continue;
             }
             self.values.write_cell(array, row, column, &mut self.scratch)?;
+            self.values.encode_binary(column, start, &mut self.scratch)?;
             self.spans.push(Some(start..self.scratch.len()));
         }
         let fields = self.spans.iter().map(|span| span.clone().map(|s| &self.scratch[s]));
+        let start = out.len();
         self.writer.row(fields, out);
-        Ok(())
+        self.encode(start, out)
     }
 }
 
 impl Client {
     /// COPY … FROM STDIN.
-    pub(super) async fn copy_in(&mut self, prepared: &Prepared, mut copy: CopyIn) -> Result<(), Failure> {
+    pub(super) async fn copy_in(&mut self, mut copy: CopyIn) -> Result<(), Failure> {
         if let Some(path) = copy.file.take() {
-            return self.copy_from_file(prepared, copy, &path).await;
+            return self.copy_from_file(copy, &path).await;
         }
         let (format, count, formats) = shape(copy.format(), copy.columns());
         self.connection.put(&PgWireBackendMessage::CopyInResponse(CopyInResponse::new(format, count, formats)));
@@ -92,11 +113,11 @@ impl Client {
             }
         }
         let count = guard.run(&mut self.connection, Box::pin(copy.finish(&mut self.session))).await?;
-        self.complete(prepared, Some(format!("COPY {count}")));
+        self.complete(Some(format!("COPY {count}")));
         Ok(())
     }
 
-    async fn copy_from_file(&mut self, prepared: &Prepared, mut copy: CopyIn, path: &Path) -> Result<(), Failure> {
+    async fn copy_from_file(&mut self, mut copy: CopyIn, path: &Path) -> Result<(), Failure> {
         let mut file = copy_files::open(path).await?;
         let guard = Guard::new(&self.session, true);
         let mut chunk = vec![0; FILE_CHUNK_BYTES];
@@ -108,7 +129,7 @@ impl Client {
             }
         }
         let count = guard.run(&mut self.connection, Box::pin(copy.finish(&mut self.session))).await?;
-        self.complete(prepared, Some(format!("COPY {count}")));
+        self.complete(Some(format!("COPY {count}")));
         Ok(())
     }
 
@@ -125,53 +146,54 @@ impl Client {
                 return Err(Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request").into());
             }
         };
-        message.ok_or_else(|| std::io::Error::from(std::io::ErrorKind::UnexpectedEof).into())
+        match message.ok_or_else(|| std::io::Error::from(std::io::ErrorKind::UnexpectedEof))? {
+            Incoming::Message(message) => Ok(message),
+            Incoming::Refused { report, .. } => Err(Failure::Statement(report)),
+        }
     }
 
     /// COPY … TO STDOUT.
-    pub(super) async fn copy_out(&mut self, prepared: &Prepared, copy: CopyOut) -> Result<(), Failure> {
+    pub(super) async fn copy_out(&mut self, copy: CopyOut) -> Result<(), Failure> {
         let CopyOut { file, options, columns, mut rows } = copy;
         if let Some(path) = file {
-            return self.copy_to_file(prepared, (options, columns, rows), &path).await;
+            return self.copy_to_file((options, columns, rows), &path).await;
         }
         let (format, count, formats) = shape(options.format, columns.len());
         self.connection.put(&PgWireBackendMessage::CopyOutResponse(CopyOutResponse::new(format, count, formats)));
         let guard = Guard::new(&self.session, false);
         let is_binary = options.format == CopyFormat::Binary;
         let mut data = Data::new(options, &columns, &self.session);
-        let mut header = Vec::new();
-        data.writer.header(columns.iter().map(|c| c.name.as_str()), &mut header);
-        if !is_binary {
-            self.copy_data(|out| out.append(&mut header));
+        let mut header = data.header(&columns)?;
+        if !is_binary && !header.is_empty() {
+            self.connection.put_raw(b'd', |out| out.append(&mut header));
         }
         let mut count = 0_u64;
         while let Some(batch) = guard.run(&mut self.connection, async { rows.next().await.transpose() }).await? {
             for row in 0..batch.num_rows() {
                 // The binary header goes out with the first row, as PostgreSQL's does: drivers read each message as one row.
-                let mut written = Ok(());
-                self.copy_data(|out| {
+                self.connection.try_put_raw(b'd', |out| {
                     out.append(&mut header);
-                    written = data.row(&batch, row, out);
-                });
-                written?;
+                    data.row(&batch, row, out)
+                })?;
                 count += 1;
                 if self.connection.pending() >= FLUSH_BYTES {
                     guard.flush_if_much(&mut self.connection).await?;
                 }
             }
         }
-        self.copy_data(|out| {
-            out.append(&mut header);
-            data.writer.trailer(out);
-        });
+        if is_binary {
+            self.connection.put_raw(b'd', |out| {
+                out.append(&mut header);
+                data.writer.trailer(out);
+            });
+        }
         self.connection.put(&PgWireBackendMessage::CopyDone(CopyDone::new()));
-        self.complete(prepared, Some(format!("COPY {count}")));
+        self.complete(Some(format!("COPY {count}")));
         Ok(())
     }
 
     async fn copy_to_file(
         &mut self,
-        prepared: &Prepared,
         (options, columns, mut rows): (CopyOptions, Arc<[OutputColumn]>, ResultStream),
         path: &Path,
     ) -> Result<(), Failure> {
@@ -179,8 +201,7 @@ impl Client {
         let mut file = copy_files::create(path).await?;
         let guard = Guard::new(&self.session, false);
         let mut data = Data::new(options, &columns, &self.session);
-        let (mut count, mut out) = (0_u64, Vec::new());
-        data.writer.header(columns.iter().map(|c| c.name.as_str()), &mut out);
+        let (mut count, mut out) = (0_u64, data.header(&columns)?);
         while let Some(batch) = guard.run(&mut self.connection, async { rows.next().await.transpose() }).await? {
             for row in 0..batch.num_rows() {
                 data.row(&batch, row, &mut out)?;
@@ -194,12 +215,7 @@ impl Client {
         data.writer.trailer(&mut out);
         file.write_all(&out).await.map_err(failed)?;
         file.flush().await.map_err(failed)?;
-        self.complete(prepared, Some(format!("COPY {count}")));
+        self.complete(Some(format!("COPY {count}")));
         Ok(())
-    }
-
-    /// Adds a CopyData message, unless `write` appends nothing.
-    fn copy_data(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
-        self.connection.put_raw_unless_empty(b'd', write);
     }
 }

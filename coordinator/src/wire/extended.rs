@@ -26,13 +26,14 @@ use crate::target_table::check_parameters;
 use crate::wire::client::Client;
 use crate::wire::guard::Failure;
 use crate::wire::portal::{Formats, Portal, describe};
+use crate::wire::transcoder::Transcoder;
 
 /// Portals that a client may have open.
 const PORTALS_MAX: usize = 1_000;
 /// The oid of `unknown`: a parameter whose type the server shall find out, as 0.
 const UNKNOWN: u32 = 705;
 /// The kind byte of Sync.
-const SYNC: u8 = b'S';
+pub(super) const SYNC: u8 = b'S';
 
 impl Client {
     pub(super) fn parse(&mut self, parse: Parse) -> Result<(), Report> {
@@ -114,8 +115,13 @@ impl Client {
 
     fn parameter(&self, at: usize, bytes: Option<&Bytes>, ty: SqlType, is_binary: bool) -> Result<Datum, Report> {
         let Some(bytes) = bytes else { return Ok(Datum::Null) };
-        let value =
-            if is_binary { binary::parse(bytes, ty) } else { binary::read_text(bytes).and_then(|text| self.text_parameter(text, ty)) };
+        let parse = |bytes: &[u8]| {
+            if is_binary { binary::parse(bytes, ty) } else { binary::read_text(bytes).and_then(|text| self.text_parameter(text, ty)) }
+        };
+        let value = match Transcoder::of(&self.session) {
+            Some(transcoder) => transcoder.decode(bytes, ty, is_binary).and_then(|bytes| parse(&bytes)),
+            None => parse(bytes),
+        };
         value.map_err(|error| {
             let mut report = error.report();
             report.context = Some(format!("unnamed portal parameter ${}", at + 1));
@@ -138,8 +144,7 @@ impl Client {
             }
             b'P' => {
                 if let Some(cursor) = self.session.cursors.get(name) {
-                    describe(&mut self.connection, &cursor.columns, &Formats::of_cursor(&cursor));
-                    return Ok(());
+                    return describe(&mut self.connection, &cursor.columns, &Formats::of_cursor(&cursor));
                 }
                 let portal = self.portals.get(name).ok_or_else(|| no_portal(name))?;
                 (Arc::clone(&portal.prepared), portal.formats.clone())
@@ -150,7 +155,7 @@ impl Client {
         if columns.is_empty() && !prepared.returns_rows() {
             self.connection.put(&PgWireBackendMessage::NoData(NoData::new()));
         } else {
-            describe(&mut self.connection, &columns, &formats);
+            describe(&mut self.connection, &columns, &formats)?;
         }
         Ok(())
     }

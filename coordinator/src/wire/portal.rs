@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use bytes::BufMut;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use pgwire::messages::PgWireBackendMessage;
-use pgwire::messages::data::{FieldDescription, RowDescription};
 use pgwire::messages::extendedquery::PortalSuspended;
 use pgwire::messages::response::CommandComplete;
 use sql::bound::{BoundStatement, OutputColumn};
@@ -72,6 +72,11 @@ impl Portal {
         Self { prepared, formats, guard: None, state: State::Ready(parameters) }
     }
 
+    /// The same under the limits that its statement was bound under.
+    pub(super) fn under(self, guard: Guard) -> Self {
+        Self { guard: Some(guard), ..self }
+    }
+
     /// The columns of the result that was started, if it has rows.
     pub(super) fn row_columns(&self) -> Option<&Arc<[OutputColumn]>> {
         match &self.state {
@@ -92,14 +97,23 @@ fn writes(prepared: &Prepared) -> bool {
 }
 
 /// Adds a RowDescription.
-pub(super) fn describe(connection: &mut Connection, columns: &[OutputColumn], formats: &Formats) {
-    let fields = columns.iter().enumerate().map(|(at, column)| {
-        let (table, attnum) = column.origin.map_or((0, 0), |(oid, attnum)| (oid.0.cast_signed(), attnum));
-        let width = if column.ty.is_array { -1 } else { column.ty.scalar.width() };
-        let format = i16::from(formats.is_binary(at));
-        FieldDescription::new(column.name.clone(), table, attnum, column.ty.told_oid().0, width, column.ty.told_typmod(), format)
-    });
-    connection.put(&PgWireBackendMessage::RowDescription(RowDescription::new(fields.collect())));
+pub(super) fn describe(connection: &mut Connection, columns: &[OutputColumn], formats: &Formats) -> Result<(), Report> {
+    let encoding = connection.encoding();
+    connection.try_put_raw(b'T', |out| {
+        out.put_u16(u16::try_from(columns.len()).unwrap_or(u16::MAX));
+        for (at, column) in columns.iter().enumerate() {
+            let (table, attnum) = column.origin.map_or((0, 0), |(oid, attnum)| (oid.0, attnum));
+            encoding.encode(column.name.as_bytes(), out)?;
+            out.put_u8(0);
+            out.put_u32(table);
+            out.put_i16(attnum);
+            out.put_u32(column.ty.told_oid().0);
+            out.put_i16(if column.ty.is_array { -1 } else { column.ty.scalar.width() });
+            out.put_i32(column.ty.told_typmod());
+            out.put_i16(i16::from(formats.is_binary(at)));
+        }
+        Ok(())
+    })
 }
 
 impl Client {
@@ -116,7 +130,7 @@ impl Client {
         {
             return Err(duplicate(&declare.name).into());
         }
-        let guard = Guard::new(&self.session, writes(&portal.prepared));
+        let guard = portal.guard.take().unwrap_or_else(|| self.guard()).writing(writes(&portal.prepared));
         let (began, now) = (self.session.transaction.began_micros(), self.session.asked_at());
         self.session.connected.activity.lock().begin(portal.prepared.statement.shared_text(), began, now);
         // It is large, and moved more than once.
@@ -194,20 +208,20 @@ impl Client {
                     (Box::new(RowCursor::new(rows, columns, &portal.formats, &self.session)), tag)
                 }
                 StatementResult::Command(tag) => {
-                    self.complete(&portal.prepared, Some(tag));
+                    self.complete(Some(tag));
                     return Ok(());
                 }
                 StatementResult::Empty => {
-                    self.complete(&portal.prepared, None);
+                    self.complete(None);
                     return Ok(());
                 }
-                StatementResult::CopyIn(copy) => return self.copy_in(&Arc::clone(&portal.prepared), *copy).await,
-                StatementResult::CopyOut(copy) => return self.copy_out(&Arc::clone(&portal.prepared), copy).await,
+                StatementResult::CopyIn(copy) => return self.copy_in(*copy).await,
+                StatementResult::CopyOut(copy) => return self.copy_out(copy).await,
             },
             State::Rows { cursor, tag } => (cursor, tag),
             State::Done { was_query: true } => {
                 portal.state = State::Done { was_query: true };
-                self.complete(&portal.prepared, Some("SELECT 0".to_owned()));
+                self.complete(Some("SELECT 0".to_owned()));
                 return Ok(());
             }
             State::Done { was_query: false } | State::Ready(_) => {
@@ -232,7 +246,7 @@ impl Client {
             RowsTag::Verb(verb) => format!("{verb} {sent}"),
             RowsTag::Fixed(tag) => tag,
         };
-        self.complete(&portal.prepared, Some(tag));
+        self.complete(Some(tag));
         Ok(())
     }
 }

@@ -18,6 +18,7 @@ use crate::session::Session;
 use crate::wire::connection::{Connection, FLUSH_BYTES};
 use crate::wire::guard::{Failure, Guard};
 use crate::wire::portal::Formats;
+use crate::wire::transcoder::Transcoder;
 
 /// Before a value that is NULL.
 const NULL_LENGTH: [u8; 4] = (-1_i32).to_be_bytes();
@@ -35,6 +36,7 @@ pub(super) struct ValueWriter {
     settings: FormatSettings,
     /// Who knows the names of objects; only when a column's values are such.
     names: Option<Arc<dyn object_names::ObjectNames>>,
+    transcoder: Option<Transcoder>,
 }
 
 /// A result and how far it was sent.
@@ -76,7 +78,7 @@ impl RowCursor {
                 }
                 Source::Values(values) => {
                     let Some(row) = values.next() else { return Ok((sent, false)) };
-                    self.writer.put_values(connection, &row);
+                    self.writer.put_values(connection, &row)?;
                     sent += 1;
                 }
                 Source::Batches { stream, batch, next } => {
@@ -113,16 +115,24 @@ impl RowCursor {
 impl ValueWriter {
     pub(super) fn new(types: Vec<SqlType>, binary: Vec<bool>, session: &Session) -> Self {
         let names = session.object_names(&types);
-        Self { types, binary, settings: *session.settings.format(), names }
+        Self { types, binary, settings: *session.settings.format(), names, transcoder: Transcoder::of(session) }
     }
 
     fn put_row(&self, connection: &mut Connection, body: impl FnOnce(&mut Vec<u8>) -> Result<(), Report>) -> Result<(), Report> {
-        let mut result = Ok(());
-        connection.put_raw(b'D', |out| {
+        connection.try_put_raw(b'D', |out| {
             out.extend_from_slice(&u16::try_from(self.types.len()).unwrap_or(u16::MAX).to_be_bytes());
-            result = body(out);
-        });
-        result
+            let start = out.len();
+            body(out)?;
+            let Some(transcoder) = &self.transcoder else { return Ok(()) };
+            let forms = self.types.iter().zip(&self.binary).map(|(ty, is_binary)| is_binary.then_some(*ty));
+            Ok(transcoder.encode_row(&out.split_off(start), forms, out)?)
+        })
+    }
+
+    /// Converts the binary value at the end of `out`, from `start` on, to the client's encoding.
+    pub(super) fn encode_binary(&self, column: usize, start: usize, out: &mut Vec<u8>) -> Result<(), Report> {
+        let Some(transcoder) = self.transcoder.as_ref().filter(|_| self.binary[column]) else { return Ok(()) };
+        Ok(transcoder.encode(&out.split_off(start), self.types[column], out)?)
     }
 
     fn put_stored(&self, connection: &mut Connection, rows: &StoredRows, row: &[u8]) -> Result<(), Report> {
@@ -144,14 +154,13 @@ impl ValueWriter {
         })
     }
 
-    fn put_values(&self, connection: &mut Connection, row: &[Datum]) {
-        // Writing values cannot fail.
-        let _ = self.put_row(connection, |out| {
+    fn put_values(&self, connection: &mut Connection, row: &[Datum]) -> Result<(), Report> {
+        self.put_row(connection, |out| {
             for (column, value) in row.iter().enumerate() {
                 self.datum(value, column, out);
             }
             Ok(())
-        });
+        })
     }
 
     /// Writes rows of a batch until there is much to send; answers how many.

@@ -12,7 +12,7 @@ use crate::execute::cursor;
 use crate::prepared::Prepared;
 use crate::wire::client::Client;
 use crate::wire::connection::ConnectionError;
-use crate::wire::guard::{Failure, without_panic};
+use crate::wire::guard::{Failure, Guard, without_panic};
 use crate::wire::portal::{Formats, Portal, describe};
 
 impl Client {
@@ -24,22 +24,23 @@ impl Client {
             Ok(()) => true,
             Err(Failure::Connection(error)) => return Err(error),
             Err(Failure::Statement(report)) => {
-                self.failed(&report);
+                self.failed(&report)?;
                 false
             }
         };
-        self.end_statements(succeeded).await;
-        Ok(())
+        self.end_statements(succeeded).await
     }
 
     async fn run_statements(&mut self, text: &str) -> Result<(), Failure> {
         let text = &*self.session.settings.statement_text(text);
+        let guard = self.guard();
         if !self.session.transaction.is_failed()
-            && let Some((prepared, values)) = self.session.coordinator.statements.get_or_lift(&self.session, text)
+            && let Some((prepared, values)) = guard.compute(|| Ok(self.session.coordinator.statements.get_or_lift(&self.session, text)))?
         {
-            return self.run_whole(prepared, values).await;
+            return self.run_whole(prepared, values, guard).await;
         }
-        let statements = self.session.coordinator.statements.get_or_parse(text)?;
+        let statements = guard.compute(|| self.session.coordinator.statements.get_or_parse(text))?;
+        let mut first = Some(guard);
         if statements.is_empty() {
             self.connection.put(&PgWireBackendMessage::EmptyQueryResponse(EmptyQueryResponse::new()));
         }
@@ -48,23 +49,25 @@ impl Client {
                 self.session.open_block(true);
             }
             self.session.notices.extend(statement.notices.iter().cloned());
-            let prepared = self.session.prepare(statement, Vec::new())?;
+            // Each statement has its own time limit.
+            let guard = first.take().unwrap_or_else(|| self.guard());
+            let prepared = guard.compute(|| self.session.prepare(statement, Vec::new()))?;
             if !prepared.bound.parameters.is_empty() {
                 return Err(Report::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1").into());
             }
-            self.run_whole(prepared, Vec::new()).await?;
+            self.run_whole(prepared, Vec::new(), guard).await?;
         }
         Ok(())
     }
 
-    async fn run_whole(&mut self, prepared: Arc<Prepared>, parameters: Vec<Datum>) -> Result<(), Failure> {
+    async fn run_whole(&mut self, prepared: Arc<Prepared>, parameters: Vec<Datum>, guard: Guard) -> Result<(), Failure> {
         // Rows of a binary cursor are binary here too.
         let fetched = cursor::fetched(&self.session, &prepared).filter(|cursor| cursor.is_binary);
         let formats = fetched.map(|cursor| Formats::of_cursor(&cursor)).unwrap_or_default();
-        let mut portal = Portal::new(prepared, parameters, formats.clone());
+        let mut portal = Portal::new(prepared, parameters, formats.clone()).under(guard);
         self.start_portal(&mut portal, 0).await?;
         if let Some(columns) = portal.row_columns() {
-            describe(&mut self.connection, columns, &formats);
+            describe(&mut self.connection, columns, &formats)?;
         }
         self.run_portal(&mut portal, 0).await?;
         Ok(())

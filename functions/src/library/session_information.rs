@@ -10,7 +10,7 @@ use types::error::ValueError;
 use types::{character_sets, size_text, value_size};
 
 use super::catalog_information::ask_catalog;
-use crate::definition::{Args, Build, Definition, build, row, text};
+use crate::definition::{Args, Build, Definition, build, from_report, row, text};
 use crate::error::FunctionError;
 use crate::literals::literal;
 use crate::registry::call_hidden;
@@ -29,7 +29,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("pg_typeof(any) regtype", |a| Ok(Datum::Oid(a.ty(0).oid().0))).nullable().stable(),
         row("format_type(oid,int4) text", format_type).nullable().stable(),
         row("getdatabaseencoding() name", |_| text("UTF8")).stable(),
-        row("pg_client_encoding() name", |_| text("UTF8")).stable(),
+        row("pg_client_encoding() name", client_encoding).stable(),
         row("pg_encoding_to_char(int4) name", |a| text(character_sets::name(a.int4(0)?))).stable(),
         row("pg_char_to_encoding(name) int4", |a| Ok(Datum::Int4(character_sets::number(a.text(0)?)))).stable(),
         row("pg_encoding_max_length(int4) int4", |a| Ok(character_sets::max_length(a.int4(0)?).map_or(Datum::Null, Datum::Int4))),
@@ -78,6 +78,14 @@ pub(crate) fn definitions() -> Vec<Definition> {
     out
 }
 
+/// Without a session there is no client whose encoding could differ from the server's.
+fn client_encoding(args: &Args<'_>) -> Result<Datum, ValueError> {
+    match args.catalog() {
+        Some(catalog) => catalog.call("current_setting", &[Datum::Text("client_encoding".to_owned())]).map_err(from_report),
+        None => text("UTF8"),
+    }
+}
+
 /// `(value, whether it comes out of a table)`
 const VALUE_SIZE: &str = "value_size(any,bool) int4";
 
@@ -113,7 +121,7 @@ fn search_path(args: &Args<'_>) -> Result<Vec<String>, ValueError> {
         let exists = match &catalog {
             Some(catalog) => {
                 let quoted = format!("\"{}\"", schema.replace('"', "\"\""));
-                catalog.object_by_name(Scalar::Regnamespace, &quoted).map_err(crate::definition::from_report)?.is_some()
+                catalog.object_by_name(Scalar::Regnamespace, &quoted).map_err(from_report)?.is_some()
             }
             None => true,
         };
@@ -144,7 +152,7 @@ fn current_schemas(args: &Args<'_>) -> Result<Datum, ValueError> {
 
 fn my_temporary_schema(args: &Args<'_>) -> Result<Datum, ValueError> {
     let (Some(catalog), Some(schema)) = (args.catalog(), &args.settings().temporary_schema) else { return Ok(Datum::Oid(0)) };
-    let found = catalog.object_by_name(Scalar::Regnamespace, schema).map_err(crate::definition::from_report)?;
+    let found = catalog.object_by_name(Scalar::Regnamespace, schema).map_err(from_report)?;
     Ok(Datum::Oid(found.unwrap_or(0)))
 }
 

@@ -1,32 +1,132 @@
-//! Where clients connect.
+//! Where clients connect, and who of them gets in: the port, the Unix sockets, the certificates, the first password, and what SIGHUP reloads.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
+use common::error::Report;
+use common::sqlstate::SqlState;
 use coordinator::coordinator::Coordinator;
+use coordinator::wire::{Access, Listeners, Policy, Tls, TlsFiles, superuser_has_password};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::ClientSettings;
+use crate::config::{self, ClientSettings};
 use crate::error::ServerError;
+use crate::listeners::unix_sockets::{self, SocketFile};
 use crate::listeners::{self, Bound};
 
-/// The clients' port, bound and not yet served.
-pub(crate) struct Clients(Bound);
+/// There is no flag for it: every user of the machine could read that.
+const PASSWORD_VARIABLE: &str = "PARTITA_PASSWORD";
+
+/// The clients' sockets, bound and not yet served.
+pub(crate) struct Clients {
+    address: SocketAddr,
+    listeners: Listeners,
+    socket_files: Vec<SocketFile>,
+    reload: Reload,
+    first_password: Option<String>,
+}
 
 impl Clients {
-    /// Takes the port, before anything on disk is touched.
+    /// Reads the certificates and takes the port, before the data directory is touched.
     pub(crate) async fn bind(settings: &ClientSettings) -> Result<Self, ServerError> {
-        listeners::bind(&settings.listen).await.map(Self)
+        check_client_certificates(&settings.policy, settings.tls.as_ref())?;
+        let tls = settings.tls.as_ref().map(load_tls).transpose()?;
+        let first_password = first_password()?;
+        let hangups = signal(SignalKind::hangup()).map_err(ServerError::Runtime)?;
+        let Bound { listener: tcp, address } = listeners::bind(&settings.listen).await?;
+        let (unix, socket_files) = unix_sockets::bind(settings.socket_directories.as_deref(), address.port()).await?;
+        let access = Arc::new(Access::new(settings.policy.clone(), tls));
+        let reload = Reload { hangups, access: Arc::clone(&access), tls: settings.tls.clone(), policy_file: settings.policy_file.clone() };
+        Ok(Self { address, listeners: Listeners { tcp, unix, access }, socket_files, reload, first_password })
     }
 
     /// Where it really is.
     pub(crate) fn address(&self) -> SocketAddr {
-        self.0.address
+        self.address
     }
 
-    /// Serves clients until `stop`.
+    /// Sets the first password, and then serves clients until `stop`.
     pub(crate) async fn serve(self, coordinator: Arc<Coordinator>, stop: CancellationToken) -> Result<JoinHandle<()>, ServerError> {
-        Ok(common::tasks::spawn("clients", coordinator.serve(self.0.listener, stop)))
+        if let Some(password) = &self.first_password
+            && !coordinator.set_first_password(password).await.map_err(ServerError::part(format!("cannot set {PASSWORD_VARIABLE}")))?
+        {
+            tracing::warn!("{PASSWORD_VARIABLE} is ignored: the superuser has another password already; change it with ALTER ROLE");
+        }
+        if !superuser_has_password(&coordinator.state()) {
+            warn_of_missing_password(&self.listeners.access.policy.load(), self.address);
+        }
+        common::tasks::spawn("reload", self.reload.run(stop.clone()));
+        Ok(common::tasks::spawn("clients", async move {
+            coordinator.serve(self.listeners, stop).await;
+            drop(self.socket_files);
+        }))
+    }
+}
+
+fn first_password() -> Result<Option<String>, ServerError> {
+    let given = std::env::var_os(PASSWORD_VARIABLE).filter(|password| !password.is_empty());
+    given.map(|password| password.into_string().map_err(|_| invalid(PASSWORD_VARIABLE, "it is not UTF-8"))).transpose()
+}
+
+fn warn_of_missing_password(policy: &Policy, address: SocketAddr) {
+    match policy {
+        Policy::Automatic if !address.ip().to_canonical().is_loopback() => tracing::warn!(
+            "anyone who reaches {address} can log in as any role without a password: give the superuser one, \
+             with {PASSWORD_VARIABLE} or ALTER ROLE postgres PASSWORD '...', or pass --auth trust if this is intended"
+        ),
+        Policy::Password => tracing::warn!("the superuser has no password and cannot log in: start again with {PASSWORD_VARIABLE} set"),
+        Policy::Automatic | Policy::Trust | Policy::Rules(_) => {}
+    }
+}
+
+fn load_tls(files: &TlsFiles) -> Result<Tls, ServerError> {
+    Tls::load(files).map_err(ServerError::part("cannot set up TLS"))
+}
+
+fn check_client_certificates(policy: &Policy, tls: Option<&TlsFiles>) -> Result<(), ServerError> {
+    if policy.needs_client_certificates() && tls.is_none_or(|files| files.client_authorities.is_none()) {
+        return Err(invalid("hba", "a rule asks for client certificates, which needs --tls-cert, --tls-key and --tls-client-ca"));
+    }
+    Ok(())
+}
+
+/// A setting that cannot be used.
+pub(crate) fn invalid(setting: &str, cause: &str) -> ServerError {
+    ServerError::part(format!("cannot use {setting}"))(Report::new(SqlState::INVALID_PARAMETER_VALUE, cause))
+}
+
+/// What SIGHUP reads again.
+struct Reload {
+    hangups: Signal,
+    access: Arc<Access>,
+    tls: Option<TlsFiles>,
+    policy_file: Option<PathBuf>,
+}
+
+impl Reload {
+    /// What cannot be read leaves in force what was.
+    async fn run(mut self, stop: CancellationToken) {
+        while let Some(Some(())) = stop.run_until_cancelled(self.hangups.recv()).await {
+            match self.tls.as_ref().map(load_tls) {
+                Some(Ok(tls)) => {
+                    self.access.tls.store(Some(Arc::new(tls)));
+                    tracing::info!("reloaded the TLS certificates");
+                }
+                Some(Err(error)) => tracing::error!(%error, "the previous TLS certificates stay in use"),
+                None => {}
+            }
+            let checked = |policy| check_client_certificates(&policy, self.tls.as_ref()).map(|()| policy);
+            match self.policy_file.as_deref().map(|path| config::load_policy(path).and_then(checked)) {
+                Some(Ok(policy)) => {
+                    self.access.policy.store(Arc::new(policy));
+                    tracing::info!("reloaded the authentication rules");
+                }
+                Some(Err(error)) => tracing::error!(%error, "the previous authentication rules stay in use"),
+                None => {}
+            }
+        }
     }
 }

@@ -69,22 +69,36 @@ fn current(system: &SystemContext) -> Result<Settings, Report> {
 }
 
 /// What SET ROLE and SET SESSION AUTHORIZATION do, as far as it is allowed.
-fn set_authority(system: &SystemContext, name: &str, role: &str, is_local: bool) -> Result<Datum, Report> {
-    system.parameters.authority().with(&system.catalog, name, Some(role))?;
-    system.set_by_functions.lock().push(SetByFunction { name: name.to_owned(), value: role.to_owned(), is_local });
-    Ok(Datum::Text(role.to_owned()))
+fn set_authority(system: &SystemContext, name: &str, role: Option<&str>, is_local: bool) -> Result<Datum, Report> {
+    let authority = system.parameters.authority().with(&system.catalog, name, role)?;
+    let value = if name == "role" { authority.shown_role().to_owned() } else { authority.session().name.to_string() };
+    system.set_by_functions.lock().push(SetByFunction { name: name.to_owned(), value: value.clone(), is_local });
+    Ok(Datum::Text(value))
+}
+
+/// 25001 for a change of the transaction's modes that comes too late: the caller is a query, so only READ ONLY can still be set.
+fn check_modes(name: &str, before: &str, after: &str) -> Result<(), Report> {
+    let message = match name {
+        "transaction_isolation" if before != after => "SET TRANSACTION ISOLATION LEVEL must be called before any query",
+        "transaction_read_only" if before == "on" && after == "off" => "transaction read-write mode must be set before any query",
+        "transaction_deferrable" => "SET TRANSACTION [NOT] DEFERRABLE must be called before any query",
+        _ => return Ok(()),
+    };
+    Err(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, message))
 }
 
 /// `set_config(name, value, is_local)`; NULL as the value sets the default.
 fn set_config(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {
     let name = match args.value(0) {
         Datum::Null => return Err(Report::new(SqlState::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name")),
-        _ => args.text(0)?,
+        _ => &args.text(0)?.to_ascii_lowercase(),
     };
-    if let ("role" | "session_authorization", Datum::Text(role)) = (name, args.value(1)) {
+    if Authority::is_setting(name) {
+        let role = if *args.value(1) == Datum::Null { None } else { Some(args.text(1)?) };
         return set_authority(system, name, role, args.is_true(2));
     }
     let mut settings = current(system)?;
+    let before = settings.show(name).unwrap_or_default();
     let value = match args.value(1) {
         Datum::Null => {
             settings.reset(name)?;
@@ -93,6 +107,7 @@ fn set_config(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Rep
         _ => args.text(1)?.to_owned(),
     };
     settings.set(name, &value)?;
+    check_modes(name, &before, &settings.show(name)?)?;
     system.set_by_functions.lock().push(SetByFunction { name: name.to_owned(), value, is_local: args.is_true(2) });
     Ok(Datum::Text(settings.show(name)?))
 }

@@ -104,19 +104,25 @@ pub(super) fn pg_stat_activity(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> 
     .boxed()
 }
 
-/// No connection is encrypted.
 pub(super) fn pg_stat_ssl(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
-    of_each_session(reading, |pid| vec![pid, FALSE])
+    of_each_session(reading, |reading, session| match &session.tls {
+        _ if !is_open(reading, session) => vec![Datum::Int4(session.pid), NULL],
+        None => vec![Datum::Int4(session.pid), FALSE],
+        Some(tls) => {
+            let client = tls.client_dn.as_ref().map_or(NULL, text);
+            vec![Datum::Int4(session.pid), Datum::Bool(true), text(&tls.version), text(&tls.cipher), Datum::Int4(tls.bits), client]
+        }
+    })
 }
 
 pub(super) fn pg_stat_gssapi(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
-    of_each_session(reading, |pid| vec![pid, FALSE, NULL, FALSE])
+    of_each_session(reading, |_, session| vec![Datum::Int4(session.pid), FALSE, NULL, FALSE])
 }
 
-fn of_each_session(reading: Reading<'_>, row: fn(Datum) -> Row) -> BoxFuture<'_, Vec<Row>> {
+fn of_each_session<'a>(reading: Reading<'a>, row: fn(&Reading<'_>, &SessionInfo) -> Row) -> BoxFuture<'a, Vec<Row>> {
     async move {
         let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
-        coordinator.all_sessions().await.iter().map(|session| row(Datum::Int4(session.pid))).collect()
+        coordinator.all_sessions().await.iter().map(|session| row(&reading, session)).collect()
     }
     .boxed()
 }
@@ -141,8 +147,9 @@ fn session_row(reading: &Reading<'_>, session: &SessionInfo, waits: &[(WorkerId,
     };
     let transaction = wait.and_then(|(_, wait)| wait.owner.transaction);
     let (address, port) = match session.client_address.rsplit_once(':') {
-        Some((address, port)) => (address, port.parse().map_or(NULL, Datum::Int4)),
-        None => (session.client_address.as_str(), NULL),
+        Some((address, port)) => (text(address.trim_matches(['[', ']'])), port.parse().map_or(NULL, Datum::Int4)),
+        // A Unix socket.
+        None => (NULL, Datum::Int4(-1)),
     };
     let user = role_oid(reading.catalog, &session.user);
     let row = vec![
@@ -153,7 +160,7 @@ fn session_row(reading: &Reading<'_>, session: &SessionInfo, waits: &[(WorkerId,
         oid(user),
         text(&session.user),
         text(&session.application_name),
-        text(address),
+        address,
         NULL, // client_hostname
         port,
         time(Some(session.started_micros)),
@@ -169,9 +176,13 @@ fn session_row(reading: &Reading<'_>, session: &SessionInfo, waits: &[(WorkerId,
         text(&session.query),
         text("client backend"),
     ];
+    if is_open(reading, session) { row } else { discreet(row) }
+}
+
+/// Whether the reader may see the details of a session.
+fn is_open(reading: &Reading<'_>, session: &SessionInfo) -> bool {
     let role = reading.system.settings.role;
-    let is_open = reading.catalog.has_rights_of(role, user) || reading.catalog.has_rights_of(role, READ_ALL_STATS);
-    if is_open { row } else { discreet(row) }
+    reading.catalog.has_rights_of(role, role_oid(reading.catalog, &session.user)) || reading.catalog.has_rights_of(role, READ_ALL_STATS)
 }
 
 /// What is told of a session to those that it does not concern.

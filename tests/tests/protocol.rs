@@ -1,0 +1,269 @@
+//! Conversations in bytes, held with PostgreSQL and with Partita: client encodings, reported settings, and errors that a session survives.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::os::unix::fs::PermissionsExt;
+
+use tests::client::raw::{Message, Raw, message, query};
+use tests::partita::Partita;
+use tests::postgres::Postgres;
+
+/// Messages that are sent at once, and answered by one ReadyForQuery.
+type Turn = Vec<u8>;
+
+const SINGLE_BYTE: &str = "LATIN1 LATIN2 LATIN3 LATIN4 LATIN5 LATIN6 LATIN7 LATIN8 LATIN9 LATIN10 ISO_8859_5 ISO_8859_6 ISO_8859_7 ISO_8859_8 \
+                           KOI8R KOI8U WIN866 WIN874 WIN1250 WIN1251 WIN1252 WIN1253 WIN1254 WIN1255 WIN1256 WIN1257 WIN1258";
+
+fn start() -> (Partita, tempfile::TempDir) {
+    let directory = tempfile::Builder::new().prefix("partita-protocol-").tempdir().unwrap();
+    (Partita::start(directory.path(), 1).unwrap(), directory)
+}
+
+fn session(port: u16, encoding: &str) -> Raw {
+    let mut raw = Raw::connect(port);
+    raw.start(&[("user", "postgres"), ("client_encoding", encoding)]);
+    let welcome = raw.until_ready();
+    assert!(welcome.iter().any(|message| message.body == format!("client_encoding\0{encoding}\0").as_bytes()), "{welcome:?}");
+    raw
+}
+
+/// Without what differs between two servers by right: oids and process numbers.
+fn shown(message: Message) -> String {
+    match message.kind {
+        'T' => format!("T {}", message.body[2..].split(|byte| *byte == 0).next().unwrap().escape_ascii()),
+        'A' => format!("A {}", message.body[4..].escape_ascii()),
+        _ => format!("{message:?}"),
+    }
+}
+
+/// Parse, Bind, Describe, Execute and Sync, with one parameter; `format` is that of the parameter and of the results.
+fn extended(statement: &[u8], format: u8, parameter: &[u8]) -> Turn {
+    let length = u32::try_from(parameter.len()).unwrap().to_be_bytes();
+    let bind = [&[0, 0, 0, 1, 0, format, 0, 1][..], &length, parameter, &[0, 1, 0, format]].concat();
+    let parse = [b"\0", statement, b"\0\0\0"].concat();
+    [message(b'P', &parse), message(b'B', &bind), message(b'D', b"P\0"), message(b'E', &[0; 5]), message(b'S', b"")].concat()
+}
+
+fn copy_in(statement: &str, chunks: &[&[u8]]) -> Turn {
+    let data: Vec<u8> = chunks.iter().flat_map(|chunk| message(b'd', chunk)).collect();
+    [query(statement), data, message(b'c', b"")].concat()
+}
+
+fn binary_file(value: &[u8]) -> Vec<u8> {
+    [&b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0\0\x01"[..], &u32::try_from(value.len()).unwrap().to_be_bytes(), value, b"\xff\xff"].concat()
+}
+
+fn latin1() -> Vec<Turn> {
+    let array = b"\0\0\0\x01\0\0\0\x01\0\0\0\x19\0\0\0\x03\0\0\0\x01\0\0\0\x01\xe9\xff\xff\xff\xff\0\0\0\x02\xfc\xdf";
+    vec![
+        query(b"SELECT '\xe9' AS \"\xe4\", octet_length('\xe9'), pg_client_encoding(), '\\xe9'::bytea, NULL"),
+        query("SELECT chr(8364)"),
+        query("SELECT 1 AS U&\"\\20AC\""),
+        query(b"SELECT * FROM \"\xe9\""),
+        query(b"DO $$ BEGIN RAISE NOTICE '\xe9'; RAISE EXCEPTION '%', chr(8364); END $$"),
+        query(b"LISTEN \"\xe9\""),
+        query(b"NOTIFY \"\xe9\", '\xfc'"),
+        query(b"CREATE TYPE mood AS ENUM ('\xe9'); CREATE TYPE pair AS (a text, b bytea); CREATE TYPE span AS RANGE (subtype = text)"),
+        extended(b"SELECT $1::text AS \"\xe4\", octet_length($1)", 0, b"\xe9"),
+        extended(b"SELECT $1::text AS a, octet_length($1), $1::mood, to_jsonb($1), ROW($1, 233, ARRAY[$1]), span($1, NULL)", 1, b"\xe9"),
+        extended(b"SELECT $1::bytea AS a", 1, b"\xe9"),
+        extended(b"SELECT $1::text[] AS a, octet_length($1[3])", 1, array),
+        extended(b"SELECT $1::pair AS a, octet_length(($1).a)", 1, b"\0\0\0\x02\0\0\0\x19\0\0\0\x01\xe9\0\0\0\x11\0\0\0\x01\xe9"),
+        query("CREATE TABLE keyed (a text PRIMARY KEY, b text); INSERT INTO keyed VALUES (chr(233), chr(252))"),
+        extended(b"SELECT b FROM keyed WHERE a = $1", 0, b"\xe9"),
+        query(b"INSERT INTO keyed VALUES ('\xe4', pg_client_encoding()) RETURNING *"),
+        query("SET client_encoding = 'utf-8'; SELECT chr(233)"),
+        query("RESET client_encoding"),
+        query("SELECT chr(233)"),
+    ]
+}
+
+fn copy() -> Vec<Turn> {
+    let file = binary_file(b"\xe9");
+    vec![
+        query("CREATE TABLE t (a text)"),
+        copy_in("COPY t FROM STDIN", &[b"caf\xe9 \x80\n"]),
+        copy_in("COPY t FROM STDIN", &[b"good\nbad \x81\n"]),
+        // The second byte of this character is a backslash, and comes in the next message.
+        copy_in("COPY t FROM STDIN (ENCODING 'SJIS')", &[b"\x95", b"\x5cn\n"]),
+        copy_in("COPY t FROM STDIN (FORMAT csv, ENCODING 'SJIS')", &[b"cut \x95"]),
+        copy_in("COPY t FROM STDIN (FORMAT binary)", &[&file]),
+        copy_in("COPY t FROM STDIN (FORMAT binary)", &[&[file.as_slice(), &file].concat()]),
+        copy_in("COPY t FROM STDIN (FORMAT binary)", &[&file, b"x"]),
+        query("COPY (SELECT a FROM t ORDER BY a) TO STDOUT (ENCODING 'UTF8')"),
+        query(b"COPY (SELECT a AS \"\xe4\" FROM t WHERE a LIKE 'caf%') TO STDOUT (FORMAT csv, HEADER)"),
+        query("COPY (SELECT a FROM t WHERE a LIKE 'caf%') TO STDOUT (FORMAT binary)"),
+        query("COPY (SELECT a FROM t ORDER BY a) TO STDOUT"),
+        query("COPY t TO STDOUT (ENCODING 'nosuch')"),
+    ]
+}
+
+fn multi_byte() -> Vec<Turn> {
+    let samples: [(&str, &[u8]); 8] = [
+        ("SJIS", b"\x95\x5c\xb1"),
+        ("EUC_JP", b"\xc6\xfc\x8e\xb1"),
+        ("EUC_CN", b"\xd6\xd0"),
+        ("GBK", b"\xd6\xd0\x81\x40"),
+        ("GB18030", b"\xd6\xd0\x81\x30\x81\x30"),
+        ("BIG5", b"\xa4\xa4\xb3\x5c"),
+        ("EUC_KR", b"\xc7\xd1"),
+        ("UHC", b"\xc7\xd1\x81\x41"),
+    ];
+    let turns = samples.map(|(name, text)| {
+        let select = query([b"SELECT a, convert_to(a, 'UTF8') FROM (VALUES (E'", text, b"')) v (a)"].concat());
+        [query(format!("SET client_encoding = '{name}'")), select, extended(b"SELECT $1::text AS a", 0, &text[..1])]
+    });
+    turns.concat()
+}
+
+fn single_byte() -> Vec<Turn> {
+    let function = "CREATE FUNCTION upper_half(encoding name) RETURNS text LANGUAGE plpgsql AS $$
+        DECLARE result text := ''; one text;
+        BEGIN
+            FOR byte IN 128..255 LOOP
+                BEGIN
+                    one := convert_from(set_byte('\\x00', 0, byte), encoding);
+                EXCEPTION WHEN untranslatable_character THEN one := '?';
+                END;
+                result := result || one;
+            END LOOP;
+            RETURN result;
+        END $$";
+    let each = |name| query(format!("SELECT a, convert_to(a, '{name}') FROM upper_half('{name}') a"));
+    [query(function)].into_iter().chain(SINGLE_BYTE.split_whitespace().map(each)).collect()
+}
+
+fn invalid_text() -> Vec<Turn> {
+    vec![
+        query("SELECT 'é' AS a"),
+        query(b"SELECT '\xff'"),
+        query("BEGIN"),
+        query(b"SELECT '\xc3('"),
+        query("ROLLBACK"),
+        extended(b"SELECT $1 || '\xff'", 0, b"a"),
+        extended(b"SELECT $1::text", 0, b"\xff"),
+        [message(b'P', b"\xff\0SELECT 1\0\0\0"), message(b'S', b"")].concat(),
+        query("SELECT 1 AS a"),
+    ]
+}
+
+fn reported_settings() -> Vec<Turn> {
+    vec![
+        query("SELECT set_config('TimeZone', 'Asia/Tokyo', false)"),
+        extended(b"SELECT set_config('application_name', $1, false)", 0, b"other"),
+        query("SELECT set_config('TimeZone', 'Europe/Berlin', true)"),
+        query("BEGIN"),
+        query("SELECT set_config('DateStyle', 'German', true)"),
+        query("COMMIT"),
+        query("DO $$ BEGIN SET IntervalStyle = iso_8601; END $$"),
+        query("SET TimeZone = 'Europe/Berlin'; SELECT 1 FROM missing"),
+        query("SELECT set_config('client_encoding', 'LATIN1', false)"),
+        query("SELECT chr(233)"),
+    ]
+}
+
+#[test]
+fn conversations_are_as_with_postgresql() {
+    let (partita, _directory) = start();
+    let postgres = Postgres::start();
+    let conversations = [
+        ("LATIN1", latin1()),
+        ("WIN1252", copy()),
+        ("UTF8", multi_byte()),
+        ("UTF8", single_byte()),
+        ("UTF8", invalid_text()),
+        ("SQL_ASCII", invalid_text()),
+        ("UTF8", reported_settings()),
+        ("UTF8", vec![query("SET exit_on_error = on"), query("SELECT 1 FROM missing")]),
+    ];
+    let mut differences = Vec::new();
+    for (encoding, turns) in conversations {
+        let mut sessions = [postgres.address().port, partita.address().port].map(|port| session(port, encoding));
+        for turn in turns {
+            let [expected, found] = sessions.each_mut().map(|session| {
+                session.write(&turn);
+                session.until_ready().into_iter().map(shown).collect::<Vec<_>>()
+            });
+            if expected != found {
+                differences.push(format!("{encoding}: {}\n  PostgreSQL: {expected:?}\n  Partita:    {found:?}", turn.escape_ascii()));
+            }
+        }
+    }
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
+#[test]
+fn a_later_protocol_is_negotiated_down() {
+    let (partita, _directory) = start();
+    let mut raw = Raw::connect(partita.address().port);
+    raw.write(&message(0, b"\0\x03\0\x02user\0postgres\0_pq_.new\0on\0\0")[1..]);
+    let answers = raw.until_ready();
+    assert_eq!(answers[0], Message { kind: 'v', body: b"\0\x03\0\0\0\0\0\x01_pq_.new\0".to_vec() });
+    assert_eq!(answers.last().unwrap().kind, 'Z');
+}
+
+#[test]
+fn a_function_call_is_an_error_and_the_session_goes_on() {
+    let (partita, _directory) = start();
+    let mut raw = session(partita.address().port, "UTF8");
+    let long_argument = [&b"\0\0\x03\xbb\0\0\0\x01\0\x01\0\0"[..], &[0; 0x1_0000], b"\0\0"].concat();
+    for call in [&b"\0\0\x07\xea\0\0\0\0\0\0"[..], &long_argument] {
+        raw.write(&message(b'F', call));
+        let answers = raw.until_ready();
+        assert_eq!((answers[0].field(b'V'), answers[0].field(b'C'), answers[1].kind), ("ERROR".into(), "0A000".into(), 'Z'));
+    }
+    raw.write(&query("SELECT 1"));
+    assert_eq!(raw.until_ready()[1].kind, 'D');
+}
+
+#[test]
+fn a_session_that_terminates_itself_does_nothing_more() {
+    let (partita, _directory) = start();
+    let mut other = tests::client::Client::connect(partita.address()).unwrap();
+    other.execute("CREATE TABLE t (a bool)").unwrap();
+    let terminate = "SELECT pg_terminate_backend(pg_backend_pid())";
+    let caught = "DO $$ BEGIN PERFORM pg_terminate_backend(pg_backend_pid()); EXCEPTION WHEN OTHERS THEN NULL; END $$";
+    for text in
+        [terminate, &format!("INSERT INTO t {terminate}"), &format!("BEGIN; INSERT INTO t VALUES (true); {terminate}; COMMIT"), caught]
+    {
+        let mut raw = session(partita.address().port, "UTF8");
+        raw.write(&[query(text), query("INSERT INTO t VALUES (true)")].concat());
+        let answers = raw.until_ready();
+        assert!(format!("{:?}", answers.last().unwrap()).starts_with("FATAL 57P01"), "{text}: {answers:?}");
+        assert!(answers.iter().all(|answer| answer.kind != 'D'), "{text}: {answers:?}");
+    }
+    assert_eq!(other.value("SELECT count(*) FROM t").unwrap().as_deref(), Some("0"));
+}
+
+#[test]
+fn a_file_of_copy_has_the_asked_encoding_and_is_readable_by_others() {
+    let (partita, directory) = start();
+    let path = directory.path().join("out");
+    let mut client = tests::client::Client::connect(partita.address()).unwrap();
+    client.execute(&format!("COPY (SELECT 'é') TO '{}' (ENCODING 'LATIN1')", path.display())).unwrap();
+    assert_eq!(std::fs::read(&path).unwrap(), b"\xe9\n");
+    assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o644);
+}
+
+/// The keepalive timer of the server's end of the only connection, in seconds.
+#[cfg(target_os = "linux")]
+fn keepalive_seconds(port: u16) -> Option<u64> {
+    let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
+    let mut rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+    let row = rows.find(|row| row[1].ends_with(&format!(":{port:04X}")) && row[3] == "01")?;
+    row[5].strip_prefix("02:").map(|ticks| u64::from_str_radix(ticks, 16).unwrap() / 100)
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn keepalive_follows_the_settings() {
+    let (partita, _directory) = start();
+    let port = partita.address().port;
+    let mut raw = session(port, "UTF8");
+    let timer = || tests::wait::until(tests::process::PROCESS_LIMIT, || keepalive_seconds(port)).expect("there is no keepalive timer");
+    let system = timer();
+    for (statement, seconds) in [("SET tcp_keepalives_idle = '5h'", 5 * 3_600), ("RESET tcp_keepalives_idle", system)] {
+        raw.write(&query(statement));
+        raw.until_ready();
+        assert!(timer().abs_diff(seconds) < 120, "{statement}: {}", timer());
+    }
+}
