@@ -13,7 +13,7 @@ COPY docker/healthy.sh /usr/local/bin/healthy
 USER partita
 WORKDIR /var/lib/partita
 # A volume that is mounted here takes over the directory's owner.
-RUN mkdir data
+RUN mkdir -m 700 data
 VOLUME /var/lib/partita/data
 ENV PARTITA_DATA=/var/lib/partita/data PARTITA_LISTEN=0.0.0.0:5432
 EXPOSE 5432 7400

@@ -45,8 +45,11 @@ services:
 
   coordinator:
     <<: *node
-    command: ["coordinator", "--listen", "0.0.0.0:5432", "--join", "catalog:7400"]
-    ports: ["5432:5432"]
+    command: ["coordinator", "--listen", "0.0.0.0:5432", "--rpc", "0.0.0.0:7400", "--join", "catalog:7400", "--advertise", "coordinator"]
+    # Only this machine reaches the port. Set PARTITA_PASSWORD before you publish it on another address.
+    ports: ["127.0.0.1:5432:5432"]
+    environment:
+      PARTITA_PASSWORD: ${PARTITA_PASSWORD:-}
     depends_on:
       catalog:
         condition: service_healthy
