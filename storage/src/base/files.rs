@@ -98,6 +98,7 @@ impl BaseFiles {
     /// Returns the disk space of the pages that the last commit does not use. The base was just reopened, and has no reader of an older state.
     pub(crate) fn punch_free_pages(&self, base: &Base) -> Result<(), StorageError> {
         let file = self.page_file(Arc::clone(&base.instance.file.file), base.group, 0)?.traced();
+        file.check_holes()?;
         file.detach();
         Instance::open(file, INSPECTION_CACHE_BYTES, true)?.file.punch_unvisited()
     }

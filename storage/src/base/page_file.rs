@@ -182,13 +182,22 @@ impl PageFile {
         self.state.write().is_closed = true;
     }
 
+    /// Fails if the file system has no holes. The block of page 0 is unused.
+    pub(super) fn check_holes(&self) -> Result<(), StorageError> {
+        self.punch(0, 1)
+    }
+
+    fn punch(&self, first: u64, pages: u64) -> Result<(), StorageError> {
+        self.file.punch_hole(page_offset(first), pages * PAGE).map_err(StorageError::io("free pages of", &self.path))
+    }
+
     /// Returns the disk space of the pages that were not read since [`Self::traced`].
     pub(super) fn punch_unvisited(&self) -> Result<(), StorageError> {
         let Some(visited) = &self.visited else { return Ok(()) };
         let mut page = 0;
         for run in visited.lock().chunks(STRIPE as usize).flat_map(|stripe| stripe.chunk_by(|left, right| left == right)) {
             if !run[0] {
-                self.file.punch_hole(page_offset(page), run.len() as u64 * PAGE).map_err(StorageError::io("free pages of", &self.path))?;
+                self.punch(page, run.len() as u64)?;
             }
             page += run.len() as u64;
         }

@@ -53,6 +53,8 @@ enum Task {
 
 impl Control {
     fn take_request(&mut self) -> Option<Task> {
+        // A checkpoint does all that a look at the drops would.
+        self.reclaim &= !self.wanted;
         let requests = [(&mut self.wanted, Task::Checkpoint), (&mut self.reclaim, Task::Reclaim), (&mut self.trim, Task::TrimLog)];
         requests.into_iter().find_map(|(is_requested, task)| std::mem::take(is_requested).then_some(task))
     }

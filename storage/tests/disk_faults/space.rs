@@ -88,6 +88,28 @@ fn a_drop_makes_room_when_its_rows_are_only_in_the_log() {
 }
 
 #[test]
+fn free_pages_are_returned_when_no_copy_fits() {
+    let (dir, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    disk.set_capacity(dir.path(), 2 * CAPACITY);
+    let engine = open_on(&disk, options(dir.path())).unwrap();
+    insert(&engine, TABLE, 0..8_000).unwrap();
+    engine.checkpoint().unwrap();
+    insert(&engine, OTHER, 0..2_000).unwrap();
+    engine.checkpoint().unwrap();
+    let inode = || std::os::unix::fs::MetadataExt::ino(&fs::metadata(dir.path().join("base/0.redb")).unwrap());
+    let (full, file) = (used_without_reserve(dir.path()), inode());
+    fill_up(&disk, dir.path());
+    drop_table(&engine, OTHER);
+    wait_until("the space is back", || used_without_reserve(dir.path()) < full - (1 << 20));
+    wait_until("rows are accepted", || insert(&engine, TABLE, 8_000..8_000 + BATCH).is_ok());
+    engine.shut_down().unwrap();
+    assert_eq!(inode(), file);
+    drop(engine);
+    assert_intact(dir.path());
+    assert!(has(&open(dir.path()).unwrap(), TABLE, 0..8_000 + BATCH));
+}
+
+#[test]
 fn deletions_make_room() {
     let (dir, disk, engine) = small_disk();
     insert(&engine, TABLE, 0..5_000).unwrap();
