@@ -76,11 +76,6 @@ macro_rules! kinds {
             out
         }
 
-        /// Whether any object differs; versions and dropped key spaces do not count.
-        pub(crate) fn objects_differ(from: &Contents, to: &Contents) -> bool {
-            $(to.$field.differs_from(&from.$field))||*
-        }
-
         fn apply_entry(contents: &mut Contents, entry: &Entry) -> Result<(), String> {
             match entry.key.split_once('/') {
                 $(Some(($kind, id)) => read(&mut contents.$field, id, entry.value.as_deref()),)*

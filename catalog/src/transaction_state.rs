@@ -1,11 +1,12 @@
 //! The catalog as a transaction with uncommitted schema changes sees it, and what workers must know of these changes ([`crate::shadow`]).
 //!
-//! Adding changes costs in proportion to what is added. All of a transaction's changes are applied again only when somebody else has changed the
-//! catalog, or when some of them are undone.
+//! Adding changes costs in proportion to what is added. All of a transaction's changes are applied again only when somebody else has changed
+//! something that may concern them, or when some of them are undone.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use common::composites::version_of;
 use common::ids::{Oid, RelationId, TransactionId};
 
 use crate::apply::apply_all;
@@ -41,9 +42,45 @@ impl TransactionState {
         Ok(Self { transaction: self.transaction, before: Arc::clone(&self.before), after })
     }
 
-    /// Whether a later public state differs from this one's in nothing but its version.
-    pub fn is_unaffected_by(&self, public: &CatalogState) -> bool {
-        !crate::delta::objects_differ(self.before.contents(), public.contents())
+    /// The same changes on top of a later public state, at the cost of what others have changed. `None` unless that is plainly independent of
+    /// the transaction: its changes must then be applied again.
+    pub fn rebased(&self, public: Arc<CatalogState>) -> Option<Self> {
+        let (old, new) = (self.before.contents(), public.contents());
+        if public.shared_stamp() != self.before.shared_stamp() || !self.has_room_for(old, new) {
+            return None;
+        }
+        let mut after = self.after.clone();
+        macro_rules! take_over {
+            ($($field:ident),*) => {$(
+                if new.$field.changed_keys(&old.$field).any(|key| after.$field.stamp(key) != old.$field.stamp(key)) {
+                    return None;
+                }
+                after.$field.copy_from(&new.$field, new.$field.changed_keys(&old.$field), |_| true);
+            )*};
+        }
+        // The shared stamp stands for all other kinds.
+        take_over!(schemas, tables, indexes, maps, sequences, views, statistics, policies, comments);
+        take_over!(rights, login_settings, default_privileges, coordinators);
+        Some(Self { transaction: self.transaction, before: Arc::clone(&self.before), after }.at_version_of(public))
+    }
+
+    /// Whether the relations that others have changed leave alone the transaction's names, schemas and types.
+    fn has_room_for(&self, old: &Contents, new: &Contents) -> bool {
+        let after = &self.after;
+        let is_free = |schema: Oid, name: &str| {
+            after.schemas.stamp(&schema) == old.schemas.stamp(&schema)
+                && after.relation_named(schema, name) == old.relation_named(schema, name)
+        };
+        macro_rules! are_free {
+            ($($field:ident),*) => {
+                $(new.$field.differences(&old.$field).filter_map(|changed| changed.new).all(|new| is_free(new.schema, &new.name)))&&*
+            };
+        }
+        // The transaction may have altered a type that they use, or may use a row type that they have altered.
+        let is_plain = |table: &Arc<Table>| table.columns.iter().all(|column| version_of(column.ty) == (0, 0));
+        let mut tables = new.tables.differences(&old.tables);
+        are_free!(tables, indexes, sequences, views)
+            && tables.all(|changed| changed.new.is_none_or(is_plain) && !after.uses_row_type(*changed.key))
     }
 
     /// The same under the version of a later public state that nobody else has changed.

@@ -141,7 +141,10 @@ impl Cluster {
     }
 
     fn propose(&mut self, step: Step) {
-        let next = apply(&self.whole, &[Change::OfTransaction(TRANSACTION, step)]);
+        self.publish(apply(&self.whole, &[Change::OfTransaction(TRANSACTION, step)]));
+    }
+
+    fn publish(&mut self, next: Arc<CatalogState>) {
         self.replica = Arc::new(self.replica.with_delta(&next.delta_from(&self.whole)).unwrap());
         self.whole = next;
         self.public = self.replica.public_after(&self.public);
@@ -164,6 +167,24 @@ impl Cluster {
         self.transaction = TransactionState::new(TRANSACTION, Arc::clone(&self.public));
     }
 
+    /// A statement of another session. The transaction ends where a lock would have kept the two apart.
+    fn run_elsewhere(&mut self, changes: &[Change]) {
+        let (Ok(whole), Ok(committed)) = (self.whole.apply(changes, Timestamp::MIN), self.committed.apply(changes, Timestamp::MIN)) else {
+            return;
+        };
+        if committed.schema(PUBLIC_SCHEMA).is_none() {
+            return;
+        }
+        self.committed = Arc::new(committed);
+        self.publish(Arc::new(whole));
+        let rebased = self.transaction.rebased(Arc::clone(&self.public));
+        rebased.iter().for_each(|rebased| drop(describe(&rebased.of_database(POSTGRES))));
+        match rebased.filter(|_| self.committed.apply(&self.made.concat(), Timestamp::MIN).is_ok()) {
+            Some(rebased) => self.transaction = rebased,
+            None => self.end(false),
+        }
+    }
+
     fn run(&mut self, choice: (u8, usize), id: u32) {
         match choice.0 {
             12..=14 => self.end(choice.0 != 14),
@@ -171,6 +192,7 @@ impl Cluster {
                 self.made.pop();
                 self.advance(TransactionState::new(TRANSACTION, Arc::clone(&self.public)).with(&self.made.concat()).unwrap());
             }
+            16.. => self.run_elsewhere(&statement(&self.committed, (u8::try_from(choice.1 / 7 % 12).unwrap(), choice.1), id)),
             _ => {
                 let seen = apply(&self.committed, &self.made.concat());
                 let changes = statement(&seen, choice, id);
@@ -205,7 +227,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
-    fn incremental_states_equal_rebuilt_ones(choices in prop::collection::vec((0..16_u8, 0..1_000_usize), 1..60)) {
+    fn incremental_states_equal_rebuilt_ones(choices in prop::collection::vec((0..20_u8, 0..1_000_usize), 1..60)) {
         let mut cluster = Cluster::new();
         for (choice, id) in choices.into_iter().zip((20_000..).step_by(4)) {
             cluster.run(choice, id);
@@ -231,6 +253,17 @@ fn a_step_of_a_long_transaction_is_as_small_as_its_first() {
         sizes.insert(entries.map(|entry| entry.value.unwrap().len()).sum::<usize>());
     }
     assert_eq!(sizes.len(), 1, "{sizes:?}");
+}
+
+#[test]
+fn a_transaction_takes_over_only_independent_changes() {
+    let public = apply(&CatalogState::new(), &[create(20_000), create(20_004)].concat());
+    let rename = |id, name: &str| Change::AlterTable(table(id, PUBLIC_SCHEMA, name));
+    let transaction = TransactionState::new(TRANSACTION, Arc::clone(&public)).with(&[rename(20_000, "mine")]).unwrap();
+    let rebased = |changes: &[Change]| transaction.rebased(apply(&public, changes)).map(|state| state.of_database(POSTGRES));
+    let seen = rebased(&[rename(20_004, "theirs")]).unwrap();
+    assert_eq!(seen.tables().map(|table| table.name.as_str()).collect::<Vec<_>>(), ["mine", "theirs"]);
+    assert!(rebased(&[rename(20_004, "mine")]).is_none() && rebased(&[rename(20_000, "theirs")]).is_none());
 }
 
 #[test]

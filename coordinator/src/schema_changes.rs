@@ -140,11 +140,13 @@ impl SchemaChanges {
     /// The changes on top of a public state; an error when they conflict with what others have changed.
     fn state_on(&self, public: Arc<CatalogState>) -> Result<Arc<TransactionState>, Report> {
         let mut changes = self.changes.lock();
-        let state = match &changes.state {
-            Some(state) if state.before().version() == public.version() => return Ok(Arc::clone(state)),
-            Some(state) if state.is_unaffected_by(&public) => state.at_version_of(public),
-            _ if !changes.bases.hold(&public) => return Err(concurrent_change()),
-            _ => TransactionState::new(self.transaction, public).with(&changes.made)?,
+        if let Some(state) = changes.state.as_ref().filter(|state| state.before().version() == public.version()) {
+            return Ok(Arc::clone(state));
+        }
+        let state = match changes.state.as_ref().and_then(|state| state.rebased(Arc::clone(&public))) {
+            Some(state) => state,
+            None if !changes.bases.hold(&public) => return Err(concurrent_change()),
+            None => TransactionState::new(self.transaction, public).with(&changes.made)?,
         };
         Ok(Arc::clone(changes.state.insert(Arc::new(state))))
     }

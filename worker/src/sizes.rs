@@ -89,10 +89,6 @@ impl Sizes {
         self.known.lock().retain(|partition, known| is_there(*partition, known.relation));
     }
 
-    pub(crate) fn retain(&self, is_there: impl Fn(PartitionId) -> bool) {
-        self.known.lock().retain(|partition, _| is_there(*partition));
-    }
-
     /// Whether the partition must be counted; marks that it is being.
     fn claim(&self, relation: RelationId, partition: PartitionId, now: Duration) -> bool {
         let mut known = self.known.lock();
