@@ -22,6 +22,19 @@ pub trait Simulation {
     fn started(&self, node: Option<SimulatedNode>, task: AbortHandle);
     /// How long the next work that blocks takes.
     fn blocking_time(&self) -> Duration;
+    /// The node at work has reached a [`preemption_point`].
+    fn preempted(&self);
+    /// Whether this bug is injected.
+    fn has_bug(&self, bug: InjectedBug) -> bool;
+}
+
+/// A safeguard inside a node that a simulation can take out, to show that it notices.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum InjectedBug {
+    /// Reads of the newest state see whatever has been applied so far.
+    CommitVisibleInPart,
+    /// A commit whose log sync has failed counts as aborted.
+    FailedSyncAborts,
 }
 
 thread_local! {
@@ -64,6 +77,16 @@ pub async fn blocking_time() {
     if let Some(time) = time.filter(|time| !time.is_zero()) {
         tokio::time::sleep(time).await;
     }
+}
+
+/// Marks a place in the middle of a change that other threads can observe. A simulation has no other threads, and runs its readers here.
+pub fn preemption_point() {
+    SIMULATION.with(|slot| slot.get().map(|simulation| simulation.preempted()));
+}
+
+/// Whether a simulation has injected this bug; never outside of one.
+pub fn has_bug(bug: InjectedBug) -> bool {
+    SIMULATION.with(|slot| slot.get().is_some_and(|simulation| simulation.has_bug(bug)))
 }
 
 pub(crate) fn note_started(node: Option<SimulatedNode>, task: AbortHandle) {

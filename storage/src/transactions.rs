@@ -12,6 +12,7 @@ use std::sync::Arc;
 use common::ids::{LogPosition, Timestamp, TransactionId, WorkerId};
 use parking_lot::RwLock;
 
+use crate::engine::Engine;
 use crate::record::{Record, TransactionState};
 
 const SHARDS: usize = 32;
@@ -130,11 +131,25 @@ impl State {
 #[derive(Debug)]
 pub(crate) struct TransactionTable {
     shards: [RwLock<HashMap<TransactionId, Entry>>; SHARDS],
+    /// Outcomes of prepared transactions that the log does not have yet; only readers know of them. Locked after a shard.
+    assumed: RwLock<HashMap<TransactionId, Outcome>>,
+}
+
+impl Engine {
+    /// Shows readers the outcome of a prepared transaction (its commit timestamp, or `None`) whose [`Record::Decide`] cannot be appended now.
+    /// Nothing durable follows from it: the record is still to be appended.
+    pub fn assume_decided(&self, id: TransactionId, outcome: Option<Timestamp>) {
+        let table = &self.shared.transactions;
+        let shard = table.shard(id).read();
+        if shard.get(&id).is_some_and(|entry| matches!(entry.state, State::Prepared { .. })) {
+            table.assumed.write().insert(id, outcome.map_or(Outcome::Absent, Outcome::Committed));
+        }
+    }
 }
 
 impl TransactionTable {
     pub(crate) fn new() -> Self {
-        Self { shards: std::array::from_fn(|_| RwLock::default()) }
+        Self { shards: std::array::from_fn(|_| RwLock::default()), assumed: RwLock::default() }
     }
 
     fn shard(&self, id: TransactionId) -> &RwLock<HashMap<TransactionId, Entry>> {
@@ -148,7 +163,7 @@ impl TransactionTable {
         let Some(entry) = shard.get(&id) else { return (Outcome::Absent, Undone::default()) };
         let outcome = match &entry.state {
             State::Open | State::Aborted { .. } => Outcome::Absent,
-            State::Prepared { at, .. } => Outcome::Prepared(*at),
+            State::Prepared { at, .. } => self.assumed.read().get(&id).copied().unwrap_or(Outcome::Prepared(*at)),
             State::Committed { at, .. } => Outcome::Committed(*at),
         };
         (outcome, entry.undone.clone())
@@ -187,6 +202,9 @@ impl TransactionTable {
             Record::Decide { transaction, outcome } => {
                 let mut shard = self.shard(*transaction).write();
                 let entry = shard.entry(*transaction).or_insert(Entry::new(State::Open));
+                if matches!(entry.state, State::Prepared { .. }) {
+                    self.assumed.write().remove(transaction);
+                }
                 if entry.decided().is_none() {
                     entry.state = match outcome {
                         Some(at) => State::Committed { at: *at, decided: end, participants: entry.participants() },

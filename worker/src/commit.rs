@@ -7,26 +7,30 @@
 //! Two kinds of jobs are appended by who sends them: those that come alone, because the way over other threads would take as long as the sync, and those
 //! whose answer waits for no sync (provisional writes).
 //!
-//! # Snapshots
-//!
-//! A reader at snapshot T must see every commit at or below T, so it waits for the batches that were in flight when it came and that are not
-//! known to be stamped above T ([`Pipeline::settle`]). A batch that enters later asks the oracle later than the reader did, and gets more than T.
+//! [`flights`] says what readers wait for, [`appender`] and [`doubts`] what happens when the log fails. The pipeline outlives any failure.
 
-use std::collections::VecDeque;
+mod appender;
+mod doubts;
+mod flights;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use common::error::{Report, SqlError};
-use common::ids::{LogPosition, Timestamp};
-use common::simulation;
-use parking_lot::Mutex;
+use common::ids::{RelationId, Timestamp};
+use common::simulation::{self, InjectedBug};
 use rpc::catalog_api::CatalogApi;
-use storage::{Engine, Frame, Record, StorageError};
+use storage::{Engine, Frame, Record};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
+use self::appender::Appender;
+use self::doubts::Doubt;
+use self::flights::{Flight, Flights};
 use crate::error::WorkerError;
 use crate::locks::Held;
+use crate::participants::{Participant, Phase};
 use crate::writers::Writing;
 
 /// Jobs that wait to be stamped; more wait in their senders.
@@ -35,13 +39,11 @@ const QUEUE_MAX: usize = 4_096;
 const BATCH_MAX: usize = 1_024;
 /// Stamped batches that wait for the log.
 const BATCHES_MAX: usize = 64;
-/// Frames of one append.
-const APPEND_MAX: usize = 4_096;
 
 /// Stands in a frame where the job's timestamp comes in.
 pub(crate) const STAMP: Timestamp = Timestamp::MAX;
 
-/// What happens once a job is applied (with its timestamp) or has failed (without), before it is answered.
+/// What happens once a job is applied (with its timestamp) or has failed (without), before it is answered. Not for a job that is left in doubt.
 pub(crate) type Then = Box<dyn FnOnce(Option<Timestamp>) + Send>;
 
 /// A frame on its way to the log.
@@ -53,6 +55,8 @@ pub(crate) struct Job {
     durable: bool,
     /// Released when it is applied.
     held: Option<(Held, Writing)>,
+    /// The transaction that it commits or prepares.
+    participant: Option<Arc<Participant>>,
     then: Option<Then>,
     answer: Option<oneshot::Sender<Result<Timestamp, Report>>>,
 }
@@ -60,7 +64,7 @@ pub(crate) struct Job {
 impl Job {
     /// A durable frame whose [`STAMP`]s the pipeline fills.
     pub(crate) fn stamped(frame: Frame) -> Self {
-        Self { frame, stamped: true, durable: true, held: None, then: None, answer: None }
+        Self { frame, stamped: true, durable: true, held: None, participant: None, then: None, answer: None }
     }
 
     /// A durable frame that has its timestamps.
@@ -84,11 +88,34 @@ impl Job {
         self
     }
 
+    /// As the commit or the prepare of a transaction.
+    #[must_use]
+    pub(crate) fn of(mut self, participant: &Arc<Participant>) -> Self {
+        self.participant = Some(Arc::clone(participant));
+        self
+    }
+
     /// With something to do at its end.
     #[must_use]
     pub(crate) fn then(mut self, then: Then) -> Self {
         self.then = Some(then);
         self
+    }
+
+    /// Hands over what must stay as it is while nobody knows whether the frame is in the log.
+    fn doubt(&mut self, at: Timestamp, frame: &Frame) -> Doubt {
+        self.then = None;
+        let mut relations = BTreeSet::new();
+        for (_, record) in frame {
+            if let Record::Write { changes, .. } | Record::Provisional { changes, .. } = record {
+                relations.extend(changes.iter().map(|change| change.relation));
+            }
+        }
+        if let Some(participant) = &self.participant {
+            relations.extend(participant.written_relations());
+            participant.set_phase(Phase::InDoubt);
+        }
+        Doubt { at, relations, _held: self.held.take() }
     }
 
     fn end(mut self, result: Result<Timestamp, &Report>) {
@@ -117,63 +144,6 @@ struct Batch {
     jobs: Vec<(Job, Timestamp)>,
 }
 
-/// A batch's place among those in flight, until this is dropped.
-struct Flight {
-    all: Arc<InFlight>,
-    number: u64,
-}
-
-impl Drop for Flight {
-    fn drop(&mut self) {
-        self.all.finish(self.number);
-    }
-}
-
-/// The batches that have asked for timestamps, or are about to, and are not applied.
-#[derive(Debug, Default)]
-struct Flying {
-    last: u64,
-    /// In order: each with its first timestamp, once it has one.
-    batches: VecDeque<(u64, Option<Timestamp>)>,
-}
-
-/// [`Flying`], and who waits for it.
-#[derive(Debug)]
-struct InFlight {
-    flying: Mutex<Flying>,
-    finished: watch::Sender<()>,
-}
-
-impl InFlight {
-    fn begin(self: &Arc<Self>) -> Flight {
-        let mut flying = self.flying.lock();
-        flying.last += 1;
-        let number = flying.last;
-        flying.batches.push_back((number, None));
-        Flight { all: Arc::clone(self), number }
-    }
-
-    fn stamped(&self, number: u64, first: Timestamp) {
-        if let Some(batch) = self.flying.lock().batches.iter_mut().find(|b| b.0 == number) {
-            batch.1 = Some(first);
-        }
-    }
-
-    fn finish(&self, number: u64) {
-        self.flying.lock().batches.retain(|batch| batch.0 != number);
-        self.finished.send_replace(());
-    }
-
-    fn last_at_or_below(&self, at: Timestamp) -> Option<u64> {
-        let flying = self.flying.lock();
-        flying.batches.iter().rev().find(|(_, first)| first.is_none_or(|first| first <= at)).map(|(number, _)| *number)
-    }
-
-    fn is_done(&self, number: u64) -> bool {
-        self.flying.lock().batches.front().is_none_or(|(first, _)| *first > number)
-    }
-}
-
 /// Counts somebody who waits, until it is dropped.
 struct Waits<'a>(&'a AtomicUsize);
 
@@ -190,7 +160,9 @@ pub(crate) struct Pipeline {
     queue: mpsc::Sender<Job>,
     stop: CancellationToken,
     stopped: watch::Receiver<bool>,
-    flight: Arc<InFlight>,
+    flights: Arc<Flights>,
+    /// The highest commit timestamp of a prepared transaction whose decision has come.
+    decided: AtomicU64,
     stamper: Arc<Stamper>,
     appender: Arc<Appender>,
     /// Durable jobs whose senders wait.
@@ -200,12 +172,12 @@ pub(crate) struct Pipeline {
 impl Pipeline {
     /// Starts the task and the thread. They end when the pipeline is dropped or closed.
     pub(crate) fn start(engine: Arc<Engine>, catalog: Arc<dyn CatalogApi>) -> Result<Self, WorkerError> {
-        let flight = Arc::new(InFlight { flying: Mutex::default(), finished: watch::channel(()).0 });
+        let flights = Arc::new(Flights::new(engine.last_timestamp()));
         let (queue, jobs) = mpsc::channel(QUEUE_MAX);
         let (batches, stamped) = mpsc::channel(BATCHES_MAX);
         let (ended, stopped) = watch::channel(false);
         let stop = CancellationToken::new();
-        let appender = Arc::new(Appender { engine: Arc::clone(&engine) });
+        let appender = Arc::new(Appender::new(Arc::clone(&engine), Arc::clone(&flights)));
         let writer = Arc::clone(&appender);
         let append = async move {
             writer.run(stamped).await;
@@ -219,9 +191,10 @@ impl Pipeline {
                 .spawn(move || futures::executor::block_on(append))
                 .map_err(|error| WorkerError::Background(error.to_string()))?;
         }
-        let stamper = Arc::new(Stamper { catalog: Arc::clone(&catalog), flight: Arc::clone(&flight) });
+        let stamper = Arc::new(Stamper { catalog: Arc::clone(&catalog), flights: Arc::clone(&flights) });
         common::tasks::spawn("commit_batches", form_batches(Arc::clone(&stamper), jobs, batches, stop.clone()));
-        Ok(Self { engine, catalog, queue, stop, stopped, flight, stamper, appender, waiting: AtomicUsize::new(0) })
+        let decided = AtomicU64::new(0);
+        Ok(Self { engine, catalog, queue, stop, stopped, flights, decided, stamper, appender, waiting: AtomicUsize::new(0) })
     }
 
     /// Sends a job and waits for its end. A caller that stops waiting does not stop it, unless it has no timestamp yet.
@@ -253,27 +226,78 @@ impl Pipeline {
             fill_in(&mut job.frame, at);
         }
         simulation::blocking_time().await;
-        let frames = [std::mem::take(&mut job.frame)];
-        match self.engine.append_at_once(&frames).transpose() {
-            Some(appended) => finish(job, at, appended),
-            None => {
-                let engine = Arc::clone(&self.engine);
-                // The job goes along, so that its end comes behind the append whoever waits for it.
-                let work = common::tasks::blocking(move || finish(job, at, engine.append_buffered(&frames)));
-                work.await.map_err(|error| WorkerError::Background(error.to_string()))?
-            }
+        match self.appender.write_at_once(job, at) {
+            Ok(result) => result,
+            // The job goes along, so that its end comes after the append whoever waits for it.
+            Err(job) => self.blocking(move |appender| appender.write_buffered(*job, at)).await,
         }
+    }
+
+    async fn blocking<T: Send + 'static>(&self, work: impl FnOnce(&Appender) -> Result<T, Report> + Send + 'static) -> Result<T, Report> {
+        let appender = Arc::clone(&self.appender);
+        common::tasks::blocking(move || work(&appender)).await.map_err(|error| WorkerError::Background(error.to_string()))?
+    }
+
+    /// Makes durable all that was appended or deferred before. Costs no sync when it is durable already.
+    pub(crate) async fn sync(&self) -> Result<(), Report> {
+        self.blocking(Appender::sync).await
+    }
+
+    /// Takes a decision that is not in the log, to write it before any later commit.
+    pub(crate) fn defer(&self, decision: Frame) {
+        self.appender.defer(decision);
+    }
+
+    /// Tries to make the deferred decisions durable.
+    pub(crate) async fn write_deferred(&self) {
+        if self.appender.has_deferred()
+            && let Err(error) = self.sync().await
+        {
+            tracing::debug!(%error, "deferred decisions cannot be written yet");
+        }
+    }
+
+    /// Whether any commit is in doubt.
+    pub(crate) fn has_doubts(&self) -> bool {
+        !self.appender.doubts.is_empty()
+    }
+
+    /// Whether a commit in doubt writes the relation at or below `at`.
+    pub(crate) fn is_in_doubt(&self, relation: RelationId, at: Timestamp) -> bool {
+        self.appender.doubts.affects(relation, at)
     }
 
     /// Waits until every commit at or below `at` is applied; `at` came from the oracle before the call.
     pub(crate) async fn settle(&self, at: Timestamp) {
-        let Some(number) = self.flight.last_at_or_below(at) else { return };
-        let mut finished = self.flight.finished.subscribe();
-        while !self.flight.is_done(number) {
-            if finished.changed().await.is_err() {
-                return;
-            }
+        self.flights.settle(at).await;
+    }
+
+    /// A timestamp at or above every commit that anybody has seen here, once all at or below it are applied. A read at it is a read of the newest state
+    /// if [`Self::is_still_newest`] says so afterwards.
+    pub(crate) async fn settle_newest(&self) -> Timestamp {
+        if simulation::has_bug(InjectedBug::CommitVisibleInPart) {
+            return Timestamp::MAX;
         }
+        // An idle worker's last commit falls behind the horizon of garbage collection.
+        let oldest = self.engine.oldest_snapshot();
+        if oldest > self.flights.newest() {
+            self.flights.advance(oldest);
+        }
+        let newest = self.flights.newest();
+        self.flights.settle(newest).await;
+        newest
+    }
+
+    /// Whether a read at `newest` has missed nothing. A prepared transaction that was decided meanwhile may have been acknowledged before the read began,
+    /// with a commit timestamp from another worker that is above `newest`.
+    pub(crate) fn is_still_newest(&self, newest: Timestamp) -> bool {
+        self.decided.load(Ordering::SeqCst) <= newest.0 && self.engine.oldest_snapshot() <= newest
+    }
+
+    /// Notes the commit timestamp of a prepared transaction, before its decision is applied.
+    pub(crate) fn announce_commit(&self, at: Timestamp) {
+        self.flights.advance(at);
+        self.decided.fetch_max(at.0, Ordering::SeqCst);
     }
 
     /// Ends it: what is queued is done first.
@@ -310,7 +334,7 @@ async fn form_batches(stamper: Arc<Stamper>, mut queue: mpsc::Receiver<Job>, bat
 /// Gives batches their timestamps.
 struct Stamper {
     catalog: Arc<dyn CatalogApi>,
-    flight: Arc<InFlight>,
+    flights: Arc<Flights>,
 }
 
 impl Stamper {
@@ -320,7 +344,7 @@ impl Stamper {
         if count == 0 {
             return Some(Batch { flight: None, jobs: jobs.drain(..).map(|job| (job, Timestamp::MIN)).collect() });
         }
-        let flight = self.flight.begin();
+        let flight = self.flights.begin();
         let asked = self.catalog.timestamps(u32::try_from(count).unwrap_or(u32::MAX)).await;
         let mut next = match asked {
             Ok(first) => first,
@@ -332,7 +356,7 @@ impl Stamper {
                 return (!rest.is_empty()).then_some(Batch { flight: None, jobs: rest });
             }
         };
-        self.flight.stamped(flight.number, next);
+        flight.stamped(next, Timestamp(next.0 + count as u64 - 1));
         let stamped = jobs.drain(..).map(|mut job| {
             if !job.stamped {
                 return (job, Timestamp::MIN);
@@ -367,61 +391,4 @@ fn fill_in(frame: &mut Frame, stamp: Timestamp) {
             | Record::DropRange { .. } => {}
         }
     }
-}
-
-/// Writes batches to the log.
-struct Appender {
-    engine: Arc<Engine>,
-}
-
-impl Appender {
-    /// What the thread does: all that is stamped goes together.
-    async fn run(&self, mut batches: mpsc::Receiver<Batch>) {
-        while let Some(first) = batches.recv().await {
-            simulation::blocking_time().await;
-            let mut count = first.jobs.len();
-            let mut together = vec![first];
-            while count < APPEND_MAX
-                && let Ok(batch) = batches.try_recv()
-            {
-                count += batch.jobs.len();
-                together.push(batch);
-            }
-            self.write(together);
-        }
-    }
-
-    /// Appends batches with one sync, and ends their jobs.
-    fn write(&self, batches: Vec<Batch>) {
-        let (mut frames, mut jobs, mut flights) = (Vec::new(), Vec::new(), Vec::new());
-        for batch in batches {
-            flights.extend(batch.flight);
-            for (mut job, at) in batch.jobs {
-                frames.push(std::mem::take(&mut job.frame));
-                jobs.push((job, at));
-            }
-        }
-        let results = match self.append(&frames) {
-            Err(StorageError::FrameTooLarge { .. }) if frames.len() > 1 => {
-                frames.iter().map(|frame| self.append(std::slice::from_ref(frame)).map_err(|error| error.report())).collect()
-            }
-            result => vec![result.map_err(|error| error.report()); jobs.len()],
-        };
-        // Readers may go on before the writers hear of it, never the other way round.
-        drop(flights);
-        for ((job, at), result) in jobs.into_iter().zip(results) {
-            job.end(result.as_ref().map(|()| at));
-        }
-    }
-
-    fn append(&self, frames: &[Frame]) -> Result<(), StorageError> {
-        self.engine.append(frames).map(drop).inspect_err(|error| tracing::error!(%error, "the log could not be written"))
-    }
-}
-
-/// Ends a job that nobody waits for at its channel.
-fn finish(job: Job, at: Timestamp, appended: Result<LogPosition, StorageError>) -> Result<Timestamp, Report> {
-    let result = appended.map(|_| at).map_err(|error| error.report());
-    job.end(result.as_ref().copied());
-    result
 }

@@ -64,12 +64,11 @@ impl Core {
         if state.version() >= version { Ok(state) } else { Ok(self.cache.wait_for(version, CATALOG_WAIT).await?) }
     }
 
-    /// Lets a reader in, once everything that it must see is there; answers the timestamp to read at.
-    pub(crate) async fn admit_reads(&self, context: &ReadContext, relation: RelationId, partition: PartitionRef) -> Result<Timestamp> {
+    /// Lets a reader into a partition.
+    pub(crate) async fn admit_reads(&self, context: &ReadContext, relation: RelationId, partition: PartitionRef) -> Result<()> {
         self.enter_to_read(relation, context).await?;
         let state = self.state(context.catalog_version).await?;
-        self.check(&state, relation, partition)?;
-        self.settle(context.at).await
+        self.check(&state, relation, partition)
     }
 
     /// Refuses a reader whose transaction has lost here what it held. Asked behind each read: an abort is announced before it takes any write away.
@@ -79,21 +78,43 @@ impl Core {
         if is_here { Ok(()) } else { Err(WorkerError::TransactionEnded(own.transaction)) }
     }
 
-    /// Waits until a snapshot is complete here; answers the timestamp to read at.
-    pub(crate) async fn settle(&self, at: ReadAt) -> Result<Timestamp> {
-        match at {
-            ReadAt::Newest => Ok(Timestamp::MAX),
-            ReadAt::Snapshot(at) => {
-                self.refuse_old(at)?;
-                self.pipeline.settle(at).await;
-                Ok(at)
-            }
-        }
+    /// Waits until a snapshot of the relation is complete here; answers its timestamp. For the newest state it takes one from the oracle.
+    pub(crate) async fn settle(&self, relation: RelationId, at: ReadAt) -> Result<Timestamp> {
+        let at = match at {
+            ReadAt::Newest => self.timestamp().await?,
+            ReadAt::Snapshot(at) => at,
+        };
+        self.refuse_old(at)?;
+        self.pipeline.settle(at).await;
+        self.refuse_in_doubt(relation, at)?;
+        Ok(at)
     }
 
-    /// A snapshot whose versions may have gone: its coordinator was not heard of for so long that nobody kept them.
+    /// Refuses a snapshot whose versions may have gone: its coordinator was not heard of for so long that nobody kept them.
+    ///
+    /// The horizon moves before any version is removed, and a view keeps the versions that it has. So a snapshot that passes *after* its view was
+    /// taken is complete in that view, and each new view needs the check again.
     pub(crate) fn refuse_old(&self, at: Timestamp) -> Result<()> {
         if at < self.engine.oldest_snapshot() { Err(WorkerError::SnapshotTooOld) } else { Ok(()) }
+    }
+
+    /// Refuses what was read of a dropped relation whose rows may have been removed. They vanish from existing views too, so this is asked after each read.
+    pub(crate) fn refuse_removed(&self, relation: RelationId, at: Timestamp) -> Result<()> {
+        let state = self.cache.current();
+        if map_of(&state, relation).is_some() {
+            return Ok(());
+        }
+        let dropped = state.dropped_since(CatalogVersion(0)).find(|(dropped, _)| *dropped == relation);
+        self.refuse_old(dropped.map_or(at, |(_, dropped)| dropped.at))
+    }
+
+    /// Refuses a relation that a commit in doubt writes at or below `at`. Asked after the wait for the batches in flight.
+    pub(crate) fn refuse_in_doubt(&self, relation: RelationId, at: Timestamp) -> Result<()> {
+        if !self.pipeline.has_doubts() {
+            return Ok(());
+        }
+        let table = self.cache.current().table_of_storage(relation).map_or(relation, |table| table.storage);
+        if self.pipeline.is_in_doubt(relation, at) || self.pipeline.is_in_doubt(table, at) { Err(WorkerError::InDoubt) } else { Ok(()) }
     }
 
     /// Whether the partition is this worker's in that epoch.

@@ -2,7 +2,7 @@
 
 use catalog::state::CatalogState;
 use common::error::{Report, SqlError};
-use common::ids::{Oid, TransactionId};
+use common::ids::{Oid, TransactionId, WorkerId};
 use common::row::RowError;
 use common::sqlstate::SqlState;
 use partition::error::KeyError;
@@ -48,6 +48,12 @@ pub enum WorkerError {
     /// A participant that must be asked for its vote does not answer.
     #[error("the outcome of transaction {0} is not known yet")]
     Undecided(TransactionId),
+    /// The log could not be synced, and a commit or a prepare that the call depends on may or may not be in it.
+    #[error("the outcome of a commit is unknown because the log could not be synced")]
+    InDoubt,
+    /// The owner of an asynchronous index's entries does not answer, and too much log waits for it.
+    #[error("worker {0} does not take the changes of an asynchronous index")]
+    FeedStalled(WorkerId),
     /// An index that the catalog does not have (any more).
     #[error("index {0} does not exist")]
     UnknownIndex(Oid),
@@ -80,7 +86,8 @@ impl SqlError for WorkerError {
             Self::WaitCanceled => SqlState::QUERY_CANCELED,
             Self::TransactionEnded(_) | Self::Undone(_) => SqlState::TRANSACTION_ROLLBACK,
             Self::AlreadyPrepared(_) | Self::Background(_) => SqlState::INTERNAL_ERROR,
-            Self::Undecided(_) => SqlState::CONNECTION_FAILURE,
+            Self::Undecided(_) | Self::FeedStalled(_) => SqlState::CONNECTION_FAILURE,
+            Self::InDoubt => SqlState::IO_ERROR,
             Self::Serialization => SqlState::SERIALIZATION_FAILURE,
             Self::SnapshotTooOld => SqlState::SNAPSHOT_TOO_OLD,
             Self::UnknownIndex(_) => SqlState::UNDEFINED_OBJECT,
@@ -108,6 +115,7 @@ impl SqlError for WorkerError {
         match self {
             Self::Deadlock { .. } => Some("See server log for query details.".to_owned()),
             Self::Serialization => Some("The transaction might succeed if retried.".to_owned()),
+            Self::InDoubt => Some("Check the worker's disk, then restart the worker.".to_owned()),
             Self::Storage(e) => e.hint(),
             Self::Row(e) => e.hint(),
             Self::Key(e) => e.hint(),

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use common::ids::{LogPosition, Timestamp};
 use rpc::worker_api::IndexLag;
+use storage::StorageError;
 
 use crate::core::Core;
-use crate::error::Result;
+use crate::error::{Result, WorkerError};
 use crate::feed_log::LogReader;
 use crate::feed_source::READ_BYTES;
 use crate::reads::read;
@@ -28,16 +29,21 @@ impl Core {
     pub(crate) async fn index_lag(&self) -> Result<Vec<IndexLag>> {
         let state = self.cache.current();
         let mut lags = Vec::new();
-        for index in state.indexes().filter(|index| index.is_asynchronous()) {
+        for index in state.asynchronous_indexes() {
             let Some(reached) = self.feeds.reached(index.storage) else { continue };
             let Some(table) = state.table(index.table) else { continue };
             let Some((map, bounds)) = state.partition_map(table.storage).zip(state.bounds(table.storage)) else { continue };
             let mut changes = vec![0; map.partitions.len()];
-            let mut log = LogReader::new(reached.position, reached.watermark);
-            let end = self.engine.log_end().min(LogPosition(reached.position.0 + COUNTED_BYTES_MAX));
+            // A feed that waits for its rebuild has let go of the log.
+            let start = reached.position.max(self.engine.log_start());
+            let mut log = LogReader::new(start, reached.watermark);
+            let end = self.engine.log_end().min(LogPosition(start.0 + COUNTED_BYTES_MAX));
             while log.position() < end {
                 let (engine, from) = (Arc::clone(&self.engine), log.position());
-                let frames = read(false, move || Ok(engine.read_log(from, READ_BYTES)?)).await?;
+                let frames = match read(false, move || Ok(engine.read_log(from, READ_BYTES)?)).await {
+                    Err(WorkerError::Storage(StorageError::LogRemoved { .. })) => break,
+                    frames => frames?,
+                };
                 if frames.is_empty() {
                     break;
                 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use catalog::objects::PartitionMap;
 use catalog::state::CatalogState;
@@ -21,6 +22,10 @@ const MESSAGE_CHANGES: usize = 4_096;
 const MESSAGE_BYTES: usize = 1 << 20;
 /// How often a message is sent again because the receiver has another watermark.
 const ATTEMPTS: u32 = 4;
+/// How long an answer is waited for while the log grows beyond what a feed may hold.
+const ANSWER_PATIENCE: Duration = Duration::from_secs(10);
+/// The same for the end of a rebuild, for which the owner reads all its entries.
+const REBUILD_PATIENCE: Duration = Duration::from_secs(600);
 
 /// The index and its table at one catalog version.
 pub(crate) struct Target {
@@ -76,7 +81,7 @@ impl Sender {
         let owners: BTreeSet<WorkerId> = target.map.partitions.iter().map(|p| p.worker).collect();
         for owner in owners {
             // Nobody has this watermark, so the receiver answers its own.
-            let watermark = self.call(owner, Timestamp::MAX, Timestamp::MIN, Vec::new()).await?;
+            let watermark = self.call(owner, self.request(Timestamp::MAX, Timestamp::MIN)).await?;
             self.receivers.insert(owner, Receiver { watermark, changes: Vec::new() });
         }
         Ok(())
@@ -143,10 +148,10 @@ impl Sender {
             let mut watermark = receiver.watermark;
             while !rest.is_empty() {
                 let message = cut(&mut rest);
-                watermark = self.deliver(owner, watermark, watermark, message).await?;
+                watermark = self.deliver(owner, IndexFeedRequest { changes: message, ..self.request(watermark, watermark) }).await?;
             }
             if let Some(up_to) = up_to.filter(|up_to| *up_to > watermark) {
-                watermark = self.deliver(owner, watermark, up_to, Vec::new()).await?;
+                watermark = self.deliver(owner, self.request(watermark, up_to)).await?;
             }
             if let Some(receiver) = self.receivers.get_mut(&owner) {
                 receiver.watermark = watermark;
@@ -155,31 +160,61 @@ impl Sender {
         Ok(())
     }
 
+    /// Tells the owners that they have been sent all entries of the snapshot, which becomes their watermark.
+    pub(crate) async fn end_rebuild(&mut self, snapshot: Timestamp) -> Result<()> {
+        let behind = self.receivers.iter().filter(|(_, receiver)| receiver.watermark < snapshot);
+        let behind: Vec<_> = behind.map(|(owner, receiver)| (*owner, receiver.watermark)).collect();
+        for (owner, watermark) in behind {
+            let watermark = self.deliver(owner, IndexFeedRequest { ends_rebuild: true, ..self.request(watermark, snapshot) }).await?;
+            self.receivers.insert(owner, Receiver { watermark, changes: Vec::new() });
+        }
+        Ok(())
+    }
+
     /// Sends until the receiver has taken it: a receiver that was restarted may have fallen back to an older watermark, between which and the
     /// newer one there is nothing that it does not have.
-    async fn deliver(
-        &self,
-        owner: WorkerId,
-        mut watermark: Timestamp,
-        up_to: Timestamp,
-        changes: Vec<IndexFeedChange>,
-    ) -> Result<Timestamp> {
-        let keep_place = up_to == watermark;
+    async fn deliver(&self, owner: WorkerId, mut request: IndexFeedRequest) -> Result<Timestamp> {
+        let keep_place = request.up_to == request.after;
         for _ in 0..ATTEMPTS {
-            let up_to = if keep_place { watermark } else { up_to };
-            let answer = self.call(owner, watermark, up_to, changes.clone()).await?;
-            if answer == up_to {
+            let answer = self.call(owner, request.clone()).await?;
+            if answer == request.up_to {
                 return Ok(answer);
             }
-            watermark = answer;
+            request.after = answer;
+            if keep_place {
+                request.up_to = answer;
+            }
         }
         Err(WorkerError::Background(format!("worker {owner} does not keep its watermark of index {}", self.index)))
     }
 
-    async fn call(&self, owner: WorkerId, after: Timestamp, up_to: Timestamp, changes: Vec<IndexFeedChange>) -> Result<Timestamp> {
+    /// A request without changes.
+    fn request(&self, after: Timestamp, up_to: Timestamp) -> IndexFeedRequest {
         let source = (self.core.id, SOURCE_GROUP);
-        let request = IndexFeedRequest { catalog_version: self.version, index: self.index, source, after, up_to, changes };
-        Ok(self.core.directory.worker(owner)?.index_feed(request).await?)
+        IndexFeedRequest {
+            catalog_version: self.version,
+            index: self.index,
+            source,
+            after,
+            up_to,
+            changes: Vec::new(),
+            ends_rebuild: false,
+        }
+    }
+
+    async fn call(&self, owner: WorkerId, request: IndexFeedRequest) -> Result<Timestamp> {
+        let patience = if request.ends_rebuild { REBUILD_PATIENCE } else { ANSWER_PATIENCE };
+        let worker = self.core.directory.worker(owner)?;
+        let mut answer = worker.index_feed(request);
+        loop {
+            match tokio::time::timeout(patience, &mut answer).await {
+                Ok(answer) => return Ok(answer?),
+                Err(_) if self.core.feeds.is_far_behind(self.storage, self.core.engine.log_end()) => {
+                    return Err(WorkerError::FeedStalled(owner));
+                }
+                Err(_) => {}
+            }
+        }
     }
 }
 

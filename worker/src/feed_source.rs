@@ -14,9 +14,16 @@
 //! goes on the snapshot is pinned: a worker that dies half-way scans the same snapshot again, so that it never sends an entry that
 //! the log's changes would not take back.
 //!
+//! # An owner that stays away
+//!
+//! A feed that fails while it holds more than [`BACKLOG_SEGMENTS`] of the log lets go of it. When all owners answer again it *rebuilds*: it takes
+//! a new snapshot as for a new index, sends every entry with the snapshot's timestamp, and then has the owners remove its older entries
+//! ([`crate::feed_target`]). Their watermarks stay where they were until then, so nobody who asks for a fresh index is given this one.
+//!
 //! # Invariants
 //!
 //! - The log is held from the position from which a restarted task would read; that position is durable before anything older is let go.
+//!   A saved position that the log no longer has means a rebuild.
 //! - Sending twice is harmless: entries carry their rows' commit timestamps.
 
 use std::collections::{BTreeMap, HashMap};
@@ -27,6 +34,7 @@ use bytes::Bytes;
 use common::error::SqlError;
 use common::ids::{GroupId, LogPosition, Oid, RelationId, Timestamp};
 use parking_lot::Mutex;
+use rpc::worker_api::ReadAt;
 use serde::{Deserialize, Serialize};
 use storage::{Frame, Record};
 use tokio_util::sync::CancellationToken;
@@ -47,6 +55,8 @@ const RETRY: Duration = Duration::from_millis(500);
 const OLD_WRITERS_LIMIT: Duration = Duration::from_secs(600);
 /// The position to restart from is made durable when it is this far behind.
 const SAVE_BYTES: u64 = 4 << 20;
+/// So many segments of the log are kept for a feed that fails.
+const BACKLOG_SEGMENTS: u64 = 4;
 /// Bytes of the log that are read at once.
 pub(crate) const READ_BYTES: usize = 1 << 20;
 const FEEDS_GROUP: GroupId = GroupId(0);
@@ -61,16 +71,37 @@ struct Saved {
     built: bool,
     /// From where to read the log.
     position: LogPosition,
+    /// The owners may have entries of this worker that the snapshot does not have.
+    #[serde(default)]
+    is_rebuild: bool,
+}
+
+impl Saved {
+    /// Without a snapshot and without a place in the log: it holds nothing.
+    const fn idle(is_rebuild: bool) -> Self {
+        Self { snapshot: NOT_CHOSEN, built: true, position: LogPosition(u64::MAX), is_rebuild }
+    }
 }
 
 /// What the feeds of this worker need to be kept, by the index's key space: an index that gets a new one is built anew.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Feeds {
+    backlog_bytes_max: u64,
     kept: Mutex<BTreeMap<RelationId, Saved>>,
     reached: Mutex<HashMap<RelationId, Reached>>,
 }
 
 impl Feeds {
+    /// For a log with segments of this size.
+    pub(crate) fn new(segment_bytes: u64) -> Self {
+        Self { backlog_bytes_max: segment_bytes.saturating_mul(BACKLOG_SEGMENTS), kept: Mutex::default(), reached: Mutex::default() }
+    }
+
+    /// Whether the feed of an index holds more of the log, which ends at `end`, than one that fails may.
+    pub(crate) fn is_far_behind(&self, storage: RelationId, end: LogPosition) -> bool {
+        self.kept.lock().get(&storage).is_some_and(|saved| end.0.saturating_sub(saved.position.0) > self.backlog_bytes_max)
+    }
+
     /// The oldest snapshot that a feed still has to scan.
     pub(crate) fn oldest_pinned(&self) -> Option<Timestamp> {
         self.kept.lock().values().filter(|saved| !saved.built).map(|saved| saved.snapshot).min()
@@ -94,9 +125,10 @@ fn saved_key(storage: RelationId) -> Bytes {
 /// Reads what the feeds had saved, and holds what they need.
 pub(crate) fn load(core: &Core) {
     let state = core.cache.current();
-    for index in state.indexes().filter(|index| index.is_asynchronous()) {
+    for index in state.asynchronous_indexes() {
         let stored = core.engine.metadata(FEEDS_GROUP, &saved_key(index.storage));
-        if let Some(saved) = stored.and_then(|bytes| rmp_serde::from_slice(&bytes).ok()) {
+        if let Some(saved) = stored.and_then(|bytes| rmp_serde::from_slice::<Saved>(&bytes).ok()) {
+            let saved = if saved.position < core.engine.log_start() { Saved::idle(true) } else { saved };
             core.feeds.kept.lock().insert(index.storage, saved);
         }
     }
@@ -105,7 +137,9 @@ pub(crate) fn load(core: &Core) {
 
 /// Lets the log go up to what the feeds need.
 fn hold(core: &Core) {
-    let from = core.feeds.kept.lock().values().map(|saved| saved.position).min();
+    // Locked until the engine knows it: a feed that begins meanwhile must not be overruled.
+    let kept = core.feeds.kept.lock();
+    let from = kept.values().map(|saved| saved.position).min();
     core.engine.hold_log(from.unwrap_or(LogPosition(u64::MAX)));
 }
 
@@ -117,7 +151,7 @@ pub(crate) async fn supervise(core: Arc<Core>, stop: CancellationToken) {
     loop {
         let state = core.cache.current();
         let has_rows = |table: Oid| state.table(table).is_some_and(|table| !core.owned(&state, table.storage).is_empty());
-        let wanted = state.indexes().filter(|index| index.is_asynchronous() && has_rows(index.table));
+        let wanted = state.asynchronous_indexes().filter(|index| has_rows(index.table));
         let wanted: HashMap<RelationId, Oid> = wanted.map(|index| (index.storage, index.oid)).collect();
         let gone: Vec<_> = running.keys().filter(|(storage, index)| wanted.get(storage) != Some(index)).copied().collect();
         for (storage, index) in gone {
@@ -150,10 +184,10 @@ pub(crate) async fn supervise(core: Arc<Core>, stop: CancellationToken) {
 /// One index's task: goes on after failures.
 async fn follow(feed: Feed, stop: CancellationToken) {
     loop {
-        match stop.run_until_cancelled(feed.run()).await {
-            None => return,
-            Some(Ok(never)) => match never {},
-            Some(Err(error)) => tracing::debug!(index = %feed.index, %error, state = %error.sqlstate(), "an index feed starts again"),
+        let Some(Err(error)) = stop.run_until_cancelled(feed.run()).await else { return };
+        tracing::debug!(index = %feed.index, %error, state = %error.sqlstate(), "an index feed starts again");
+        if matches!(error, WorkerError::SnapshotTooOld) || feed.core.feeds.is_far_behind(feed.storage, feed.core.engine.log_end()) {
+            stop.run_until_cancelled(feed.give_up_log(&error)).await;
         }
         if stop.run_until_cancelled(tokio::time::sleep(RETRY)).await.is_none() {
             return;
@@ -169,18 +203,22 @@ struct Feed {
 
 impl Feed {
     async fn run(&self) -> Result<std::convert::Infallible> {
+        let mut sender = Sender::new(Arc::clone(&self.core), self.index, self.storage);
         let saved = match self.core.feeds.get(self.storage) {
             Some(saved) => saved,
-            None => self.begin().await?,
+            None => {
+                // Nothing is held for owners that do not answer.
+                sender.open().await?;
+                self.begin().await?
+            }
         };
-        let mut sender = Sender::new(Arc::clone(&self.core), self.index, self.storage);
         let saved = if saved.built { saved } else { self.build(saved, &mut sender).await? };
         let mut log = LogReader::new(saved.position, saved.snapshot);
         let mut saved = saved;
         loop {
             let was_idle = self.step(&mut log, &mut sender).await?;
             let position = log.restart_position();
-            if position.0.saturating_sub(saved.position.0) >= SAVE_BYTES {
+            if position.0.saturating_sub(saved.position.0) >= SAVE_BYTES.min(self.core.feeds.backlog_bytes_max / BACKLOG_SEGMENTS) {
                 saved.position = position;
                 self.save(saved).await?;
                 hold(&self.core);
@@ -191,30 +229,46 @@ impl Feed {
         }
     }
 
+    /// Lets go of the log and of the snapshot, for a rebuild.
+    async fn give_up_log(&self, cause: &WorkerError) {
+        tracing::warn!(index = %self.index, %cause, "an asynchronous index is too far behind; its entries from this worker will be rebuilt");
+        // The disk may be full because of this very log. After a restart the missing log says the same.
+        if let Err(error) = self.save(Saved::idle(true)).await {
+            tracing::debug!(index = %self.index, %error, "the need for a rebuild could not be saved");
+            self.core.feeds.kept.lock().insert(self.storage, Saved::idle(true));
+        }
+        hold(&self.core);
+    }
+
     /// Chooses the snapshot that the index is built from.
     async fn begin(&self) -> Result<Saved> {
         let core = &self.core;
         let state = core.cache.current();
         let index = state.index(self.index).filter(|index| index.storage == self.storage);
         let table = index.and_then(|index| state.table(index.table)).ok_or(WorkerError::UnknownIndex(self.index))?;
-        let position = core.engine.log_end();
-        core.feeds.kept.lock().insert(self.storage, Saved { snapshot: NOT_CHOSEN, built: true, position });
+        let (position, is_rebuild) = {
+            let mut kept = core.feeds.kept.lock();
+            let saved = kept.entry(self.storage).or_insert(Saved::idle(false));
+            saved.position = core.engine.log_end();
+            (saved.position, saved.is_rebuild)
+        };
         hold(core);
         let begun = async {
             core.writers.wait_for_version(table.storage, state.version(), OLD_WRITERS_LIMIT).await?;
             core.writers.wait_for_present(table.storage, OLD_WRITERS_LIMIT).await?;
             let snapshot = core.timestamp().await?;
-            let saved = Saved { snapshot, built: false, position };
+            let saved = Saved { snapshot, built: false, position, is_rebuild };
             self.save(saved).await?;
             Ok(saved)
         };
         begun.await.inspect_err(|_: &WorkerError| {
-            core.feeds.kept.lock().remove(&self.storage);
+            core.feeds.kept.lock().insert(self.storage, Saved::idle(is_rebuild));
+            hold(core);
         })
     }
 
     async fn save(&self, saved: Saved) -> Result<()> {
-        let value = rmp_serde::to_vec(&saved).map_err(|error| WorkerError::Background(error.to_string()))?;
+        let value = rmp_serde::to_vec_named(&saved).map_err(|error| WorkerError::Background(error.to_string()))?;
         let record = Record::Metadata { key: saved_key(self.storage), value: Some(value.into()) };
         self.core.pipeline.submit(Job::plain(vec![(FEEDS_GROUP, record)])).await?;
         self.core.feeds.kept.lock().insert(self.storage, saved);
@@ -223,24 +277,28 @@ impl Feed {
 
     /// Sends the entries of all rows of the snapshot.
     async fn build(&self, saved: Saved, sender: &mut Sender) -> Result<Saved> {
-        self.core.pipeline.settle(saved.snapshot).await;
         sender.open().await?;
         let state = self.core.cache.current();
         let table = state.index(self.index).and_then(|index| state.table(index.table)).ok_or(WorkerError::UnknownIndex(self.index))?;
+        self.core.settle(table.storage, ReadAt::Snapshot(saved.snapshot)).await?;
         let target = sender.target(&state)?;
         for partition in self.core.owned(&state, table.storage) {
             let mut from = Some(partition.range.lo.clone());
             while let Some(lo) = from {
                 let rows = self.core.rows(table.storage, &partition, lo, saved.snapshot).await?;
                 for (key, version, row) in &rows.rows {
-                    sender.add(&target, *version, key, None, Some(row))?;
+                    sender.add(&target, if saved.is_rebuild { saved.snapshot } else { *version }, key, None, Some(row))?;
                 }
                 sender.send(None).await?;
                 from = rows.next;
             }
         }
-        sender.send(Some(saved.snapshot)).await?;
-        let built = Saved { built: true, ..saved };
+        if saved.is_rebuild {
+            sender.end_rebuild(saved.snapshot).await?;
+        } else {
+            sender.send(Some(saved.snapshot)).await?;
+        }
+        let built = Saved { built: true, is_rebuild: false, ..saved };
         self.save(built).await?;
         tracing::info!(index = %self.index, "an asynchronous index is built from this worker's rows");
         Ok(built)
@@ -255,9 +313,11 @@ impl Feed {
         }
         let closing = core.timestamp().await?;
         core.pipeline.settle(closing).await;
+        // A commit in doubt may yet appear in the log, below the closed timestamp.
+        core.refuse_in_doubt(self.storage, closing)?;
         if log.has_votes() {
             // A decision may be in the log without having been synced; only what is durable can be read.
-            core.pipeline.submit(Job::plain(Vec::new())).await?;
+            core.pipeline.sync().await?;
         }
         let end = core.engine.log_end();
         let mut was_idle = true;

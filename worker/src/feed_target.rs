@@ -5,6 +5,9 @@
 //! moves the watermark in memory alone: after a restart an older one is answered, and the source goes on from there, as nothing lies between.
 //!
 //! Entries carry the commit timestamps of their rows, so taking a change twice changes nothing.
+//!
+//! A source that has let go of its log rebuilds: it sends all its entries as of one snapshot, and this worker then removes the source's older
+//! entries. The changes between the old watermark and that snapshot never arrive, so the index is not fresh for any timestamp in this [`Gap`].
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -22,6 +25,7 @@ use tokio::sync::watch;
 use crate::commit::Job;
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
+use crate::scan::stored_key;
 
 /// Where watermarks are kept.
 const MARKS_GROUP: GroupId = GroupId(0);
@@ -35,10 +39,41 @@ type Source = (WorkerId, GroupId);
 /// The lock of who takes a batch for an index from a source.
 type Turn = Arc<tokio::sync::Mutex<()>>;
 
+/// How far one source has fed one index.
+#[derive(Clone, Debug)]
+struct Mark {
+    watermark: Timestamp,
+    gap: Gap,
+    turn: Turn,
+}
+
+/// The snapshots strictly between these see the entries as of `from`.
+#[derive(Clone, Copy, Debug, Default)]
+struct Gap {
+    from: Timestamp,
+    to: Timestamp,
+}
+
+impl Gap {
+    /// Whether a reader that needs the commits up to `at` may be in it. None is once the oldest snapshot has passed it.
+    fn has(self, at: Timestamp, oldest: Timestamp) -> bool {
+        self.from < at && at < self.to && oldest < self.to
+    }
+
+    fn encode(self) -> Bytes {
+        [self.from.0.to_be_bytes(), self.to.0.to_be_bytes()].concat().into()
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let (from, to) = bytes.split_first_chunk()?;
+        Some(Self { from: Timestamp(u64::from_be_bytes(*from)), to: Timestamp(u64::from_be_bytes(to.try_into().ok()?)) })
+    }
+}
+
 /// The watermarks of the indexes whose partitions are here, by the index's key space.
 #[derive(Debug)]
 pub(crate) struct Marks {
-    known: Mutex<HashMap<(RelationId, Source), (Timestamp, Turn)>>,
+    known: Mutex<HashMap<(RelationId, Source), Mark>>,
     moved: watch::Sender<()>,
 }
 
@@ -48,33 +83,74 @@ impl Default for Marks {
     }
 }
 
-fn mark_key(storage: RelationId, (worker, group): Source) -> Bytes {
-    [b"index_mark/".as_slice(), &storage.0.to_be_bytes(), &worker.0.to_be_bytes(), &group.0.to_be_bytes()].concat().into()
+const MARK_PREFIX: &[u8] = b"index_mark/";
+const GAP_PREFIX: &[u8] = b"index_gap/";
+
+fn metadata_key(prefix: &[u8], storage: RelationId, (worker, group): Source) -> Bytes {
+    [prefix, &storage.0.to_be_bytes(), &worker.0.to_be_bytes(), &group.0.to_be_bytes()].concat().into()
 }
 
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::index_feed`].
-    pub(crate) async fn take_feed(&self, request: IndexFeedRequest) -> Result<Timestamp> {
+    pub(crate) async fn take_feed(self: &Arc<Self>, request: IndexFeedRequest) -> Result<Timestamp> {
         let state = self.state(request.catalog_version).await?;
         let index = state.index(request.index).ok_or(WorkerError::UnknownIndex(request.index))?;
-        let (_, turn) = self.mark(index.storage, request.source);
+        let turn = self.mark(index.storage, request.source).turn;
         let _turn = turn.lock().await;
-        let (mark, _) = self.mark(index.storage, request.source);
-        if mark != request.after {
-            return Ok(mark);
+        let mut mark = self.mark(index.storage, request.source);
+        if mark.watermark != request.after {
+            return Ok(mark.watermark);
         }
-        let (up_to, source) = (request.up_to.max(mark), request.source);
-        if !request.changes.is_empty() {
-            let mut frame = self.entries_frame(&state, &index, request)?;
-            let value = Some(Bytes::copy_from_slice(&up_to.0.to_be_bytes()));
-            frame.push((MARKS_GROUP, Record::Metadata { key: mark_key(index.storage, source), value }));
+        let (up_to, source, ends_rebuild) = (request.up_to.max(mark.watermark), request.source, request.ends_rebuild);
+        let metadata =
+            |prefix, value| (MARKS_GROUP, Record::Metadata { key: metadata_key(prefix, index.storage, source), value: Some(value) });
+        let mut frame = self.entries_frame(&state, &index, request)?;
+        if ends_rebuild {
+            self.remove_older_entries(&state, &index, source.0, up_to).await?;
+            // Before its first watermark the index was not in use.
+            if mark.watermark > Timestamp::MIN {
+                let from = if self.engine.oldest_snapshot() < mark.gap.to { mark.gap.from } else { mark.watermark };
+                mark.gap = Gap { from, to: up_to };
+            }
+            frame.push(metadata(GAP_PREFIX, mark.gap.encode()));
+        }
+        if !frame.is_empty() {
+            frame.push(metadata(MARK_PREFIX, Bytes::copy_from_slice(&up_to.0.to_be_bytes())));
             self.pipeline.submit(Job::plain(frame)).await?;
         }
-        if let Some((mark, _)) = self.marks.known.lock().get_mut(&(index.storage, source)) {
-            *mark = up_to;
-        }
+        self.marks.known.lock().insert((index.storage, source), Mark { watermark: up_to, ..mark });
         self.marks.moved.send_replace(());
         Ok(up_to)
+    }
+
+    /// Deletes, as of the snapshot, the entries for the source's rows that it has not sent again.
+    async fn remove_older_entries(
+        self: &Arc<Self>,
+        state: &CatalogState,
+        index: &Index,
+        source: WorkerId,
+        snapshot: Timestamp,
+    ) -> Result<()> {
+        let table = state.table(index.table).ok_or(WorkerError::UnknownIndex(index.oid))?;
+        let (map, bounds) = state.partition_map(table.storage).zip(state.bounds(table.storage)).ok_or(WorkerError::StaleMap)?;
+        for partition in self.owned(state, index.storage) {
+            let mut from = Some(partition.range.lo.clone());
+            while let Some(lo) = from {
+                let entries = self.rows(index.storage, &partition, lo, Timestamp::MAX).await?;
+                let mut changes = Vec::new();
+                for (key, version, entry) in entries.rows {
+                    if version < snapshot && map.partitions[bounds.route(stored_key(&entry)?)].worker == source {
+                        changes.push(Change { relation: index.storage, key, value: None, before: None });
+                    }
+                }
+                if !changes.is_empty() {
+                    // The frame with the watermark syncs it.
+                    self.pipeline.submit(Job::plain(vec![(partition.group, Record::Write { at: snapshot, changes })]).buffered()).await?;
+                }
+                from = entries.next;
+            }
+        }
+        Ok(())
     }
 
     fn entries_frame(&self, state: &CatalogState, index: &Index, request: IndexFeedRequest) -> Result<Frame> {
@@ -91,14 +167,15 @@ impl Core {
     }
 
     /// The watermark of an index and a source, read from disk the first time.
-    fn mark(&self, storage: RelationId, source: Source) -> (Timestamp, Turn) {
+    fn mark(&self, storage: RelationId, source: Source) -> Mark {
         let mut known = self.marks.known.lock();
-        let (mark, turn) = known.entry((storage, source)).or_insert_with(|| {
-            let stored = self.engine.metadata(MARKS_GROUP, &mark_key(storage, source));
-            let at = stored.and_then(|bytes| bytes.as_ref().try_into().ok()).map_or(0, u64::from_be_bytes);
-            (Timestamp(at), Turn::default())
+        let mark = known.entry((storage, source)).or_insert_with(|| {
+            let stored = |prefix| self.engine.metadata(MARKS_GROUP, &metadata_key(prefix, storage, source));
+            let at = stored(MARK_PREFIX).and_then(|bytes| bytes.as_ref().try_into().ok()).map_or(0, u64::from_be_bytes);
+            let gap = stored(GAP_PREFIX).and_then(|bytes| Gap::decode(&bytes)).unwrap_or_default();
+            Mark { watermark: Timestamp(at), gap, turn: Turn::default() }
         });
-        (*mark, Arc::clone(turn))
+        mark.clone()
     }
 
     /// See [`rpc::worker_api::WorkerApi::index_fresh`].
@@ -110,17 +187,15 @@ impl Core {
             loop {
                 let state = self.cache.current();
                 let index = state.index(index).ok_or(WorkerError::UnknownIndex(index))?;
-                if self.sources(&state, &index).iter().all(|source| self.mark(index.storage, *source).0 >= at) {
-                    return Ok(());
+                let marks: Vec<Mark> = self.sources(&state, &index).into_iter().map(|source| self.mark(index.storage, source)).collect();
+                if marks.iter().all(|mark| mark.watermark >= at) {
+                    return Ok(!marks.iter().any(|mark| mark.gap.has(at, self.engine.oldest_snapshot())));
                 }
                 // The sender lives as long as this worker.
                 let _moved = moved.changed().await;
             }
         };
-        match tokio::time::timeout(limit, fresh).await {
-            Ok(fresh) => fresh.map(|()| true),
-            Err(_) => Ok(false),
-        }
+        tokio::time::timeout(limit, fresh).await.unwrap_or(Ok(false))
     }
 
     /// The sources that feed this worker's part of an index: none, when it has no part.

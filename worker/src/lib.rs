@@ -3,7 +3,8 @@
 //! - [`worker`]: the [`Worker`] itself; `core`: what its parts share, and who is let in.
 //! - `reads`, `scan`, `fragments`: what is read, and how a reader waits for what it must see.
 //! - `writes`, `entries`, `locks`, `commit`: from a request to the log, under locks, one sync for many.
-//! - `participants`, `transactions`: transactions that last longer than a call, or that several workers share.
+//! - `participants`, `transactions`: transactions that last longer than a call, or that several workers share; `explicit_locks`, `recovery`: what becomes of
+//!   them after a restart.
 //! - `feed_source`, `feed_log`, `feed_send`, `feed_target`: asynchronous indexes, from the log of the rows' owners to the owners of the entries.
 //! - `build_index`: a new local index. `storage_cleanup`, `heartbeat`, `sizes`, `tasks`: what goes on beside.
 //!
@@ -16,6 +17,7 @@ mod core;
 mod deadlocks;
 mod entries;
 mod error;
+mod explicit_locks;
 mod feed_lag;
 mod feed_log;
 mod feed_send;
@@ -27,6 +29,7 @@ mod heartbeat;
 mod locks;
 mod participants;
 mod reads;
+mod recovery;
 mod scan;
 mod sizes;
 mod storage_cleanup;

@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //!
-//! - A participant is here from the first call of its transaction until its end is applied; its locks are released then, and not before.
+//! - A participant is here from the first call of its transaction until its end is applied, or deferred because the log is full; its locks are released then, and not before.
 //! - Calls of one transaction run one after another; an abort ends the one that waits for a lock.
 //! - A vote once made stays until the outcome is known: from the coordinator, or from all other participants. A participant without a
 //!   vote whose coordinator is silent for [`IDLE_LIMIT`] is aborted.
@@ -13,13 +13,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
-use common::ids::{PartitionId, Timestamp, TransactionId, WorkerId};
+use common::ids::{PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
 use parking_lot::Mutex;
 use rpc::worker_api::Outcome;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::{Result, WorkerError};
+use crate::explicit_locks::ExplicitLocks;
 use crate::locks::{Held, LockTable, Owner};
 use crate::sizes::SizeChange;
 use crate::table_locks::AnnouncedTable;
@@ -41,6 +42,8 @@ pub(crate) enum Phase {
     Writing,
     /// Its commit, vote or end is on the way to the log.
     Busy,
+    /// Its commit or prepare may or may not be in the log, whose sync has failed. Only recovery can end it.
+    InDoubt,
     Prepared(Timestamp),
     Ended(Outcome),
 }
@@ -48,6 +51,7 @@ pub(crate) enum Phase {
 #[derive(Debug)]
 struct Possessions {
     held: Held,
+    explicit: ExplicitLocks,
     /// With the stages in which they came.
     writing: Vec<(u32, Writing)>,
     tables: Vec<(u32, AnnouncedTable)>,
@@ -85,6 +89,7 @@ impl Participant {
     fn new(id: TransactionId, locks: &Arc<LockTable>, now: Duration) -> Self {
         let possessions = Possessions {
             held: Held::new(locks, Owner::Transaction(id)),
+            explicit: ExplicitLocks::default(),
             writing: Vec::new(),
             tables: Vec::new(),
             sizes: Vec::new(),
@@ -156,6 +161,16 @@ impl Participant {
         self.possessions.lock().held.absorb_in(stage, held);
     }
 
+    /// Works on the list of the locks that it has asked for by name.
+    pub(crate) fn with_explicit_locks<T>(&self, work: impl FnOnce(&mut ExplicitLocks) -> T) -> T {
+        work(&mut self.possessions.lock().explicit)
+    }
+
+    /// The tables and global indexes that it writes.
+    pub(crate) fn written_relations(&self) -> Vec<RelationId> {
+        self.possessions.lock().writing.iter().flat_map(|(_, writing)| writing.relations()).copied().collect()
+    }
+
     /// Keeps a table's lock announced.
     pub(crate) fn keep_table(&self, stage: u32, table: AnnouncedTable) {
         self.possessions.lock().tables.push((stage, table));
@@ -173,6 +188,7 @@ impl Participant {
     pub(crate) fn go_back(&self, stage: u32) {
         let mut possessions = self.possessions.lock();
         possessions.held.go_back(stage);
+        possessions.explicit.go_back(stage);
         possessions.writing.retain(|(came, _)| *came <= stage);
         possessions.tables.retain(|(came, _)| *came <= stage);
     }

@@ -1,15 +1,19 @@
 //! Point reads and short scans.
 //!
-//! A read at a snapshot first waits until the commits at or below it are applied ([`Core::settle`]); one that meets a transaction that has voted and is
-//! not decided waits for its outcome and reads again. The newest state needs no wait: what was answered as committed is applied.
+//! Every read is at a timestamp, so it sees each commit whole or not at all. It first waits until the commits at or below that are applied
+//! ([`Core::settle`]); one that meets a transaction that is prepared and not decided waits for its outcome and goes on.
+//!
+//! A read of the newest state asks no oracle. It reads at the highest timestamp that has become visible at this worker, which never decreases
+//! and is below a commit that is still being applied. A prepared transaction may already be acknowledged, or visible at another worker, with a
+//! higher commit timestamp: a read that meets one, or is overtaken by a decision, begins again. After [`NEWEST_ATTEMPTS`] it takes a snapshot.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::ids::{RelationId, Timestamp, TransactionId};
+use common::ids::{GroupId, OwnWrites, RelationId, Timestamp, TransactionId};
 use partition::range::{KeyRange, successor};
-use rpc::worker_api::{FoundRow, GetRequest, RangeRequest, RangeResponse};
+use rpc::worker_api::{FoundRow, GetRequest, LockMode, LockRequest, RangeRequest, RangeResponse, ReadAt};
 use storage::{Engine, ReadOutcome, ScanEnd, ScanRange};
 
 use crate::core::{Core, OwnedPartition, is_local_index};
@@ -21,8 +25,10 @@ use crate::sizes::after;
 const INLINE_ROWS: usize = 256;
 /// A short scan gives no more rows than this, whatever its limit.
 const RANGE_ROWS_MAX: usize = 65_536;
-/// Nor more bytes.
+/// Nor more bytes, but for its last row.
 const RANGE_BYTES_MAX: usize = 1 << 20;
+/// How often a read of the newest state begins before it asks the oracle for a snapshot, which nothing overtakes.
+const NEWEST_ATTEMPTS: u32 = 3;
 
 /// Runs a read: here when it is short, on a thread that may block otherwise.
 pub(crate) async fn read<T: Send + 'static>(is_short: bool, work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
@@ -32,32 +38,40 @@ pub(crate) async fn read<T: Send + 'static>(is_short: bool, work: impl FnOnce() 
     common::tasks::blocking(work).await.map_err(|error| WorkerError::Background(error.to_string()))?
 }
 
+/// A read that a prepared transaction can interrupt.
+trait Reader: Send + 'static {
+    /// Whether it is done on the runtime's thread.
+    fn is_short(&self) -> bool;
+    /// Reads on to the end, or to a transaction whose outcome it needs.
+    fn go_on(&mut self, engine: &Engine, at: Timestamp) -> Result<Option<TransactionId>>;
+    /// Forgets what it has read.
+    fn restart(&mut self);
+}
+
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::get`].
     pub(crate) async fn get(self: &Arc<Self>, request: GetRequest) -> Result<Vec<Option<FoundRow>>> {
-        let at = self.admit_reads(&request.context, request.relation, request.partition).await?;
-        let mut rows = Vec::with_capacity(request.keys.len());
-        let is_short = request.keys.len() <= INLINE_ROWS;
-        let request = Arc::new(request);
-        while rows.len() < request.keys.len() {
-            let (engine, request, mut found) = (Arc::clone(&self.engine), Arc::clone(&request), std::mem::take(&mut rows));
-            let undecided;
-            (rows, undecided) = read(is_short, move || {
-                let undecided = get_some(&engine, &request, at, &mut found)?;
-                Ok((found, undecided))
-            })
-            .await?;
-            if let Some(transaction) = undecided {
-                self.resolve(transaction).await?;
-            }
-        }
-        self.require_known(&request.context)?;
-        Ok(rows)
+        let GetRequest { context, relation, partition, keys } = request;
+        self.admit_reads(&context, relation, partition).await?;
+        let reader = self.run(relation, context.at, KeyReader::new(partition.group, relation, context.own, keys)).await?;
+        self.require_known(&context)?;
+        Ok(reader.rows)
+    }
+
+    /// The newest rows of those keys of a request that it has locked.
+    pub(crate) async fn get_locked(self: &Arc<Self>, request: &LockRequest, keys: Vec<Bytes>) -> Result<Vec<Option<FoundRow>>> {
+        let reader = KeyReader::new(request.partition.group, request.relation, Some(OwnWrites::all(request.transaction)), keys);
+        let reader = match request.mode {
+            // The one mode under which others commit to these rows.
+            LockMode::ForKeyShare => self.run(request.relation, ReadAt::Newest, reader).await?,
+            _ => self.run_at(request.relation, Timestamp::MAX, reader).await?,
+        };
+        Ok(reader.rows)
     }
 
     /// See [`rpc::worker_api::WorkerApi::range`].
     pub(crate) async fn range(self: &Arc<Self>, mut request: RangeRequest) -> Result<RangeResponse> {
-        let at = self.admit_reads(&request.context, request.relation, request.partition).await?;
+        self.admit_reads(&request.context, request.relation, request.partition).await?;
         let prefix = if is_local_index(&self.cache.current(), request.relation) { PARTITION_PREFIX } else { 0 };
         if prefix > 0 {
             let partition = request.partition.id;
@@ -68,26 +82,10 @@ impl Core {
             self.clip(&mut request);
         }
         let limit = usize::try_from(request.limit).unwrap_or(usize::MAX).min(RANGE_ROWS_MAX);
-        let mut response = RangeResponse::default();
-        loop {
-            let (engine, asked, mut found) = (Arc::clone(&self.engine), request.clone(), std::mem::take(&mut response));
-            let end;
-            (response, end) = read(limit <= INLINE_ROWS, move || {
-                let end = range_some(&engine, &asked, at, limit, &mut found)?;
-                Ok((found, end))
-            })
-            .await?;
-            let Some(transaction) = end else { break };
-            if let Some((last, _)) = response.rows.last() {
-                if request.reverse {
-                    request.hi = Some(last.clone());
-                } else {
-                    request.lo = after(last);
-                }
-            }
-            self.resolve(transaction).await?;
-        }
-        self.require_known(&request.context)?;
+        let (relation, context) = (request.relation, request.context);
+        let mut response =
+            self.run(relation, context.at, RangeReader { request, limit, response: RangeResponse::default() }).await?.response;
+        self.require_known(&context)?;
         if prefix > 0 {
             for (key, _) in &mut response.rows {
                 *key = key.slice(prefix.min(key.len())..);
@@ -95,9 +93,44 @@ impl Core {
         }
         Ok(response)
     }
-}
 
-impl Core {
+    async fn run<R: Reader>(self: &Arc<Self>, relation: RelationId, at: ReadAt, mut reader: R) -> Result<R> {
+        if at == ReadAt::Newest {
+            for _ in 0..NEWEST_ATTEMPTS {
+                let newest = self.pipeline.settle_newest().await;
+                self.refuse_in_doubt(relation, Timestamp::MAX)?;
+                let undecided;
+                (reader, undecided) = self.step(reader, newest).await?;
+                match undecided {
+                    Some(transaction) => self.resolve(transaction).await?,
+                    None if self.pipeline.is_still_newest(newest) => return Ok(reader),
+                    None => {}
+                }
+                reader.restart();
+            }
+        }
+        let at = self.settle(relation, at).await?;
+        self.run_at(relation, at, reader).await
+    }
+
+    async fn run_at<R: Reader>(self: &Arc<Self>, relation: RelationId, at: Timestamp, mut reader: R) -> Result<R> {
+        loop {
+            let undecided;
+            (reader, undecided) = self.step(reader, at).await?;
+            self.refuse_old(at)?;
+            self.refuse_removed(relation, at)?;
+            match undecided {
+                Some(transaction) => self.resolve(transaction).await?,
+                None => return Ok(reader),
+            }
+        }
+    }
+
+    async fn step<R: Reader>(&self, mut reader: R, at: Timestamp) -> Result<(R, Option<TransactionId>)> {
+        let engine = Arc::clone(&self.engine);
+        read(reader.is_short(), move || reader.go_on(&engine, at).map(|undecided| (reader, undecided))).await
+    }
+
     /// Keeps a request within its partition: other partitions of the relation may lie beside it in the same group.
     fn clip(&self, request: &mut RangeRequest) {
         let state = self.cache.current();
@@ -108,42 +141,83 @@ impl Core {
     }
 }
 
-/// Reads on until a transaction must be resolved.
-fn get_some(engine: &Engine, request: &GetRequest, at: Timestamp, rows: &mut Vec<Option<FoundRow>>) -> Result<Option<TransactionId>> {
-    let view = engine.view(request.partition.group);
-    for key in &request.keys[rows.len()..] {
-        rows.push(match view.get(request.relation, key, at, request.context.own)? {
-            ReadOutcome::Missing => None,
-            ReadOutcome::Row { version, value } => Some(FoundRow { version, row: value }),
-            ReadOutcome::Undecided(transaction) => return Ok(Some(transaction)),
-        });
-    }
-    Ok(None)
+/// Reads rows by key.
+struct KeyReader {
+    group: GroupId,
+    relation: RelationId,
+    own: Option<OwnWrites>,
+    keys: Vec<Bytes>,
+    /// One for each key that is read.
+    rows: Vec<Option<FoundRow>>,
 }
 
-/// Scans on until the limit, the end, or a transaction that must be resolved.
-fn range_some(
-    engine: &Engine,
-    request: &RangeRequest,
-    at: Timestamp,
-    limit: usize,
-    response: &mut RangeResponse,
-) -> Result<Option<TransactionId>> {
-    let range = ScanRange { relation: request.relation, lo: &request.lo, hi: request.hi.as_deref(), reverse: request.reverse };
-    let mut bytes = response.rows.iter().map(|(key, found)| key.len() + found.row.len()).sum::<usize>();
-    let end = engine.view(request.partition.group).scan(range, at, request.context.own, &mut |key, version, value| {
-        if response.rows.len() >= limit || bytes > RANGE_BYTES_MAX {
-            response.more = true;
-            return ControlFlow::Break(());
+impl KeyReader {
+    fn new(group: GroupId, relation: RelationId, own: Option<OwnWrites>, keys: Vec<Bytes>) -> Self {
+        Self { group, relation, own, rows: Vec::with_capacity(keys.len()), keys }
+    }
+}
+
+impl Reader for KeyReader {
+    fn is_short(&self) -> bool {
+        self.keys.len() <= INLINE_ROWS
+    }
+
+    fn go_on(&mut self, engine: &Engine, at: Timestamp) -> Result<Option<TransactionId>> {
+        let view = engine.view(self.group);
+        for key in &self.keys[self.rows.len()..] {
+            self.rows.push(match view.get(self.relation, key, at, self.own)? {
+                ReadOutcome::Missing => None,
+                ReadOutcome::Row { version, value } => Some(FoundRow { version, row: value }),
+                ReadOutcome::Undecided(transaction) => return Ok(Some(transaction)),
+            });
         }
-        bytes += key.len() + value.len();
-        response.rows.push((Bytes::copy_from_slice(key), FoundRow { version, row: Bytes::copy_from_slice(value) }));
-        ControlFlow::Continue(())
-    })?;
-    Ok(match end {
-        ScanEnd::Undecided(transaction) => Some(transaction),
-        ScanEnd::Done | ScanEnd::Stopped => None,
-    })
+        Ok(None)
+    }
+
+    fn restart(&mut self) {
+        self.rows.clear();
+    }
+}
+
+/// Reads the rows of a range, up to a limit.
+struct RangeReader {
+    request: RangeRequest,
+    limit: usize,
+    response: RangeResponse,
+}
+
+impl Reader for RangeReader {
+    fn is_short(&self) -> bool {
+        self.limit <= INLINE_ROWS
+    }
+
+    fn go_on(&mut self, engine: &Engine, at: Timestamp) -> Result<Option<TransactionId>> {
+        let Self { request, limit, response } = self;
+        let (lo, hi) = match response.rows.last() {
+            Some((last, _)) if request.reverse => (request.lo.clone(), Some(last.clone())),
+            Some((last, _)) => (after(last), request.hi.clone()),
+            None => (request.lo.clone(), request.hi.clone()),
+        };
+        let range = ScanRange { relation: request.relation, lo: &lo, hi: hi.as_deref(), reverse: request.reverse };
+        let mut bytes = response.rows.iter().map(|(key, found)| key.len() + found.row.len()).sum::<usize>();
+        let end = engine.view(request.partition.group).scan(range, at, request.context.own, &mut |key, version, value| {
+            if response.rows.len() >= *limit || bytes > RANGE_BYTES_MAX {
+                response.more = true;
+                return ControlFlow::Break(());
+            }
+            bytes += key.len() + value.len();
+            response.rows.push((Bytes::copy_from_slice(key), FoundRow { version, row: Bytes::copy_from_slice(value) }));
+            ControlFlow::Continue(())
+        })?;
+        Ok(match end {
+            ScanEnd::Undecided(transaction) => Some(transaction),
+            ScanEnd::Done | ScanEnd::Stopped => None,
+        })
+    }
+
+    fn restart(&mut self) {
+        self.response = RangeResponse::default();
+    }
 }
 
 /// Rows in the order of their keys.
@@ -159,11 +233,13 @@ const CHUNK_ROWS: usize = 1_024;
 const CHUNK_BYTES: usize = 1 << 20;
 
 impl Core {
-    /// Some rows of a partition from `lo` on.
+    /// Some rows of a partition from `lo` on. At [`Timestamp::MAX`] each row is as new as it can be, and a commit may show in part.
     pub(crate) async fn rows(self: &Arc<Self>, relation: RelationId, partition: &OwnedPartition, lo: Bytes, at: Timestamp) -> Result<Rows> {
         loop {
             let (engine, partition, lo) = (Arc::clone(&self.engine), partition.clone(), lo.clone());
             let (rows, undecided) = read(false, move || rows_from(&engine, relation, &partition, &lo, at)).await?;
+            self.refuse_old(at)?;
+            self.refuse_removed(relation, at)?;
             match undecided {
                 Some(transaction) if rows.rows.is_empty() => self.resolve(transaction).await?,
                 _ => return Ok(rows),

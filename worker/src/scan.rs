@@ -2,7 +2,10 @@
 //!
 //! A scan of a table takes whole batches where the storage has columns ([`storage::View::scan_columns`]); everything else is collected row by row.
 //! Batches are made on threads that may block, one call for each batch, so that a long scan takes no thread of the runtime and ends as soon as
-//! nobody polls it. A scan that meets an undecided transaction gives the rows before it, waits for the outcome, and goes on behind the last row.
+//! nobody polls it. A scan that meets an undecided transaction gives the rows before it, waits for the outcome, and goes on after the last row.
+//!
+//! A batch ends at [`BATCH_ROWS`] rows or with the row that reaches [`BATCH_BYTES`], and so does reading ahead. A scan whose versions may have been
+//! removed while it ran fails with 72000.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -13,14 +16,16 @@ use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
 use common::error::{Report, SqlError};
 use common::ids::{GroupId, OwnWrites, RelationId, Timestamp, TransactionId};
-use common::row::{Field as StoredField, RowError, RowReader};
+use common::row::{Field as StoredField, RowError, RowReader, encode_row};
 use common::types::Scalar;
 use datafusion::error::DataFusionError;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_plan::EmptyRecordBatchStream;
 use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet};
 use datafusion::physical_plan::sorts::streaming_merge::StreamingMergeBuilder;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::TryStreamExt;
 use partition::range::{KeyRange, successor};
 use query::scan::{AccessPath, ScanColumn, ScanPiece, ScanSource, ScanSpec};
 use rpc::worker_api::ReadContext;
@@ -38,8 +43,12 @@ const BATCH_ROWS: usize = 8_192;
 const MERGED_ROWS: usize = 1_024;
 /// Rows of the first batch of a piece that is merged with others.
 const MERGED_BATCH_ROWS: usize = 64;
-/// Stored bytes of a batch, roughly.
-const BATCH_BYTES: usize = 8 << 20;
+/// Bytes of a batch, counted as its stored rows and keys; also of the batches that are taken ahead, together.
+const BATCH_BYTES: usize = 4 << 20;
+/// Bytes of one batch of each piece that is merged, together.
+const MERGED_BYTES: usize = 2 * BATCH_BYTES;
+/// Pieces with wider rows than this are not merged from the storage's blocks of columns, which come in one size.
+const MERGED_COLUMNS_ROW_BYTES: usize = 256;
 /// Batches that are taken ahead where the storage has their columns: most of them are the storage's own memory.
 const READY_MAX: usize = 4;
 /// A scan that met so many single rows is slowed down by memtables.
@@ -84,6 +93,7 @@ impl StorageScan {
             let place = Place { group: piece.partition.group, lo, hi, progress };
             if spec.reverse { places.push_front(place) } else { places.push_back(place) }
         }
+        let columns = Columns::new(spec, schema)?;
         Ok(Scan {
             core: Arc::clone(&self.core),
             table: spec.storage,
@@ -94,9 +104,10 @@ impl StorageScan {
             settled: None,
             reverse: spec.reverse,
             remaining: spec.limit.unwrap_or(usize::MAX),
-            by_columns: index.is_none() && !spec.reverse && spec.limit.is_none(),
+            by_columns: index.is_none() && !spec.reverse && spec.limit.is_none() && columns.padding * BATCH_ROWS <= BATCH_BYTES,
             batch_rows: BATCH_ROWS,
-            columns: Columns::new(spec, schema)?,
+            batch_bytes: BATCH_BYTES,
+            columns,
             single_rows: 0,
             ready: VecDeque::new(),
             last: Vec::new(),
@@ -117,23 +128,50 @@ impl ScanSource for StorageScan {
         let pieces = spec.streams.get(stream).ok_or_else(missing)?;
         let order = spec.merge_order(&schema).filter(|_| pieces.len() > 1);
         let Some(order) = order else { return Ok(self.scan(spec, pieces, context, &schema).map_err(to_datafusion)?.stream(schema)) };
-        let mut sorted = Vec::with_capacity(pieces.len());
-        for piece in pieces {
-            let mut scan = self.scan(spec, std::slice::from_ref(piece), context, &schema).map_err(to_datafusion)?;
-            // Not all pieces may be read to their ends.
-            scan.batch_rows = MERGED_BATCH_ROWS;
-            sorted.push(scan.stream(Arc::clone(&schema)));
-        }
-        StreamingMergeBuilder::new()
-            .with_streams(sorted)
-            .with_schema(schema)
-            .with_expressions(&order)
-            .with_metrics(BaselineMetrics::new(&ExecutionPlanMetricsSet::new(), stream))
-            .with_batch_size(MERGED_ROWS)
-            .with_fetch(spec.limit)
-            .with_reservation(MemoryConsumer::new("merged scan").register(task.memory_pool()))
-            .build()
+        let scans = pieces.iter().map(|piece| self.scan(spec, std::slice::from_ref(piece), context, &schema));
+        let scans = scans.collect::<Result<Vec<_>>>().map_err(to_datafusion)?;
+        let (limit, reservation) = (spec.limit, MemoryConsumer::new("merged scan").register(task.memory_pool()));
+        let merged_schema = Arc::clone(&schema);
+        let merged = async move {
+            let (sorted, row_bytes) = begin_merged(scans, &merged_schema).await.map_err(to_datafusion)?;
+            if sorted.is_empty() {
+                return Ok(Box::pin(EmptyRecordBatchStream::new(merged_schema)) as SendableRecordBatchStream);
+            }
+            StreamingMergeBuilder::new()
+                .with_streams(sorted)
+                .with_schema(merged_schema)
+                .with_expressions(&order)
+                .with_metrics(BaselineMetrics::new(&ExecutionPlanMetricsSet::new(), stream))
+                .with_batch_size((BATCH_BYTES / row_bytes).clamp(1, MERGED_ROWS))
+                .with_fetch(limit)
+                .with_reservation(reservation)
+                .build()
+        };
+        Ok(Box::pin(RecordBatchStreamAdapter::new(schema, futures::stream::once(merged).try_flatten())))
     }
+}
+
+/// Reads the first rows of pieces that are to be merged. Answers the streams of those that have rows, and the greatest mean width of their rows: a
+/// merge limits its batches by rows only.
+async fn begin_merged(scans: Vec<Scan>, schema: &SchemaRef) -> Result<(Vec<SendableRecordBatchStream>, usize)> {
+    let batch_bytes = (MERGED_BYTES / scans.len()).min(BATCH_BYTES);
+    let (mut streams, mut widest) = (Vec::with_capacity(scans.len()), 1);
+    for mut scan in scans {
+        let by_columns = std::mem::take(&mut scan.by_columns);
+        // Not all pieces may be read to their ends.
+        (scan.batch_rows, scan.batch_bytes) = (MERGED_BATCH_ROWS, batch_bytes);
+        let Some((batch, mut scan)) = Box::new(scan).next().await? else { continue };
+        scan.ready.push_front(batch);
+        scan.by_columns = by_columns && scan.columns.row_bytes <= MERGED_COLUMNS_ROW_BYTES;
+        widest = widest.max(scan.columns.row_bytes);
+        streams.push((*scan).stream(Arc::clone(schema)));
+    }
+    Ok((streams, widest))
+}
+
+/// Whether so much is read ahead that no more may be.
+fn is_enough(ready: &VecDeque<RecordBatch>, bytes_max: usize) -> bool {
+    ready.len() >= READY_MAX || ready.iter().map(RecordBatch::get_array_memory_size).sum::<usize>() >= bytes_max
 }
 
 fn to_datafusion(error: WorkerError) -> DataFusionError {
@@ -171,6 +209,8 @@ struct Scan {
     remaining: usize,
     /// Rows of the next batch; it grows to [`BATCH_ROWS`].
     batch_rows: usize,
+    /// Bytes of a batch.
+    batch_bytes: usize,
     /// Whether columns are asked for.
     by_columns: bool,
     columns: Columns,
@@ -191,7 +231,7 @@ impl Scan {
     async fn next(mut self: Box<Self>) -> Result<Option<(RecordBatch, Box<Self>)>> {
         if self.settled.is_none() {
             self.core.enter_to_read(self.table, &self.context).await?;
-            self.settled = Some(self.core.settle(self.context.at).await?);
+            self.settled = Some(self.core.settle(self.table, self.context.at).await?);
         }
         loop {
             if let Some(batch) = self.ready.pop_front() {
@@ -208,6 +248,9 @@ impl Scan {
             })
             .await?;
             self.core.require_known(&self.context)?;
+            for relation in std::iter::once(self.table).chain(self.index) {
+                self.core.refuse_removed(relation, self.at())?;
+            }
             if self.columns.rows() > 0 {
                 let batch = self.columns.finish()?;
                 self.ready.push_back(batch);
@@ -228,10 +271,14 @@ impl Scan {
         }
     }
 
+    fn at(&self) -> Timestamp {
+        self.settled.unwrap_or(Timestamp::MAX)
+    }
+
     /// Collects rows until the batch is full.
     fn fill(&mut self) -> Result<Filled> {
         while !self.places.is_empty() {
-            if self.columns.rows() >= self.batch_rows || self.ready.len() >= READY_MAX {
+            if self.columns.rows() >= self.batch_rows || self.columns.bytes > self.batch_bytes || is_enough(&self.ready, self.batch_bytes) {
                 return Ok(Filled::Full);
             }
             match self.fill_from_first()? {
@@ -252,9 +299,13 @@ impl Scan {
 
     /// Collects rows of the first place.
     fn fill_from_first(&mut self) -> Result<ScanEnd> {
-        let at = self.settled.unwrap_or(Timestamp::MAX);
+        let at = self.at();
         let Some(place) = self.places.front_mut() else { return Ok(ScanEnd::Done) };
+        let is_new = self.view.is_none();
         let view = self.view.get_or_insert_with(|| self.core.engine.view(place.group));
+        if is_new {
+            self.core.refuse_old(at)?;
+        }
         let mut visit = Visit {
             view,
             table: self.table,
@@ -265,7 +316,7 @@ impl Scan {
             ready: &mut self.ready,
             last: &mut self.last,
             next: None,
-            bytes: 0,
+            bytes_max: self.batch_bytes,
             visited: 0,
             taken: 0,
             undecided: None,
@@ -308,7 +359,7 @@ struct Visit<'a> {
     last: &'a mut Vec<u8>,
     /// Where the scan goes on, when the last that came were columns.
     next: Option<Bytes>,
-    bytes: usize,
+    bytes_max: usize,
     visited: usize,
     taken: usize,
     undecided: Option<TransactionId>,
@@ -329,8 +380,7 @@ impl Visit<'_> {
                     self.next = Some(Bytes::copy_from_slice(next));
                     // The rows before are a batch of their own now.
                     self.limit = self.taken + BATCH_ROWS;
-                    self.bytes = 0;
-                    if self.ready.len() < READY_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+                    if is_enough(self.ready, self.bytes_max) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
                 }
                 Err(error) => {
                     self.failure = Some(error);
@@ -358,7 +408,6 @@ impl Visit<'_> {
             return ControlFlow::Break(());
         }
         self.taken += 1;
-        self.bytes += row.len();
         self.pass(key)
     }
 
@@ -366,7 +415,7 @@ impl Visit<'_> {
         self.visited += 1;
         self.last.clear();
         self.last.extend_from_slice(key);
-        if self.taken < self.limit && self.bytes < BATCH_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        if self.taken < self.limit && self.columns.bytes <= self.bytes_max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     }
 
     /// An index entry: the row is read beside it.
@@ -388,7 +437,6 @@ impl Visit<'_> {
                     return ControlFlow::Break(());
                 }
                 self.taken += 1;
-                self.bytes += value.len();
                 self.pass(entry_key)
             }
         }
@@ -408,6 +456,12 @@ struct Columns {
     schema: SchemaRef,
     layout: Arc<RowLayout>,
     rows: RowColumns,
+    /// What a row may take beside its stored bytes: the defaults of columns that were added after it was written.
+    padding: usize,
+    /// Of the rows that are collected.
+    bytes: usize,
+    /// The mean of the last batch that was collected.
+    row_bytes: usize,
 }
 
 impl Columns {
@@ -424,7 +478,15 @@ impl Columns {
         let columns = spec.columns.iter().map(column).collect::<std::result::Result<_, _>>()?;
         let layout = RowLayout { types: spec.row_types.clone(), missing: spec.missing.clone(), columns };
         let rows = RowColumns::new(&layout);
-        Ok(Self { schema: Arc::clone(schema), layout: Arc::new(layout), rows })
+        let mut defaults = Vec::new();
+        for column in &layout.columns {
+            if let RowColumn::Stored(place) = *column
+                && let Some(default) = layout.missing.get(place).filter(|default| !default.is_null())
+            {
+                encode_row(&layout.types[place..=place], std::slice::from_ref(default), &mut defaults)?;
+            }
+        }
+        Ok(Self { schema: Arc::clone(schema), layout: Arc::new(layout), rows, padding: defaults.len(), bytes: 0, row_bytes: 0 })
     }
 
     fn rows(&self) -> usize {
@@ -433,11 +495,13 @@ impl Columns {
 
     #[inline]
     fn append(&mut self, key: &[u8], version: Timestamp, row: &[u8]) -> Result<()> {
+        self.bytes += key.len() + row.len() + self.padding;
         Ok(self.rows.append(key, version, row)?)
     }
 
     fn finish(&mut self) -> Result<RecordBatch> {
         let (columns, rows) = self.rows.finish()?;
+        self.row_bytes = std::mem::take(&mut self.bytes) / rows.max(1);
         self.batch(columns, rows)
     }
 

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::state::CatalogState;
-use common::ids::{CatalogVersion, RelationId};
+use common::ids::{CatalogVersion, RelationId, Timestamp};
 use rpc::locks::{EndOfWait, LockMode, LockTarget, LockWait, WaitLimit};
 use rpc::worker_api::{LockTableRequest, PartitionWrites, ReadAt, ReadContext};
 use tokio::time::Instant;
@@ -35,6 +35,14 @@ pub(crate) struct AnnouncedTable {
     closes: bool,
 }
 
+impl AnnouncedTable {
+    /// Announces it; one that `closes` keeps readers out too.
+    pub(crate) fn new(locks: &Arc<LockTable>, relation: RelationId, closes: bool) -> Self {
+        locks.announce_table(relation, closes);
+        Self { locks: Arc::clone(locks), relation, closes }
+    }
+}
+
 impl Drop for AnnouncedTable {
     fn drop(&mut self) {
         self.locks.withdraw_table(self.relation, self.closes);
@@ -48,8 +56,7 @@ impl Core {
         let (participant, _turn) = self.turn(request.transaction, request.wait.session, request.is_known).await?;
         participant.refuse_late(request.stage)?;
         let owner = Owner::Transaction(request.transaction);
-        self.locks.announce_table(request.relation, request.stops_readers);
-        let announced = AnnouncedTable { locks: Arc::clone(&self.locks), relation: request.relation, closes: request.stops_readers };
+        let announced = AnnouncedTable::new(&self.locks, request.relation, request.stops_readers);
         let before = self.writers.next_number();
         let mut held = Held::new(&self.locks, owner);
         let locked = unless_aborted(&participant, async {
@@ -65,6 +72,7 @@ impl Core {
         locked.await.map_err(|error| error.naming_relation(&state))?;
         participant.keep(request.stage, held);
         participant.keep_table(request.stage, announced);
+        participant.with_explicit_locks(|locks| locks.add_table(request.stage, request.relation, request.mode, request.stops_readers));
         Ok(())
     }
 
@@ -152,6 +160,8 @@ impl Core {
         self.state(version).await?;
         loop {
             for part in writes {
+                // Its locks would be waited for in vain.
+                self.refuse_in_doubt(part.relation, Timestamp::MAX)?;
                 self.enter_table(part.relation, LockMode::RowExclusive, held, wait).await?;
             }
             let owner = held.owner();

@@ -8,20 +8,23 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::core::Core;
+use crate::worker::identity::Registered;
 use crate::{deadlocks, feed_source, heartbeat, storage_cleanup};
 
-/// Between looks at transactions that are silent.
+/// Between looks at transactions that are silent, and at decisions that the log has refused.
 const TEND: Duration = Duration::from_secs(1);
 
 /// Starts them.
-pub(crate) fn start(core: &Arc<Core>, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
+pub(crate) fn start(core: &Arc<Core>, registered: Registered, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
     // Before anything else can let go of log or versions that a feed still needs.
     feed_source::load(core);
     vec![
-        spawn("heartbeat", heartbeat::beat(Arc::clone(core), stop.clone())),
+        spawn("heartbeat", heartbeat::beat(Arc::clone(core), registered, stop.clone())),
+        spawn("catalog_position", heartbeat::note_catalog(Arc::clone(core), registered, stop.clone())),
         spawn("oldest_snapshot", heartbeat::exchange_snapshots(Arc::clone(core), stop.clone())),
         spawn("deadlocks", deadlocks::watch(Arc::clone(core), stop.clone())),
         spawn("transactions", tend_transactions(Arc::clone(core), stop.clone())),
+        spawn("deferred_decisions", write_deferred(Arc::clone(core), stop.clone())),
         spawn("index_feeds", feed_source::supervise(Arc::clone(core), stop.clone())),
         spawn("storage_cleanup", storage_cleanup::run(Arc::clone(core), stop.clone())),
     ]
@@ -39,5 +42,11 @@ async fn tend_transactions(core: Arc<Core>, stop: CancellationToken) {
         if stop.run_until_cancelled(tokio::time::sleep(TEND)).await.is_none() {
             return;
         }
+    }
+}
+
+async fn write_deferred(core: Arc<Core>, stop: CancellationToken) {
+    while stop.run_until_cancelled(tokio::time::sleep(TEND)).await.is_some() {
+        stop.run_until_cancelled(core.pipeline.write_deferred()).await;
     }
 }

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::fail_point;
-use common::ids::{CatalogVersion, GroupId, OwnWrites, Timestamp, TransactionId};
+use common::ids::{CatalogVersion, GroupId, Timestamp, TransactionId};
 use rpc::locks::{LockMode, LockWait, WaitLimit};
 use rpc::worker_api::{
-    CommitRequest, CommitResponse, FoundRow, LockRequest, LockedRow, Outcome, PartitionWrites, PrepareRequest, PrepareResponse,
-    UndoRequest, Validation, Vote, WriteRequest, WriteResponse,
+    CommitRequest, CommitResponse, LockRequest, LockedRow, Outcome, PartitionWrites, PrepareRequest, PrepareResponse, UndoRequest,
+    Validation, Vote, WriteRequest, WriteResponse,
 };
-use storage::{Frame, ReadOutcome, Record, TransactionState};
+use storage::{Frame, Record, TransactionState};
 use tokio::sync::OwnedMutexGuard;
 
 use crate::commit::{Job, STAMP};
@@ -42,7 +42,7 @@ const OUTCOMES_MAX: u32 = 5;
 const RESOLVE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Of what a transaction's end takes: nobody goes back behind it.
-const LAST_STAGE: u32 = u32::MAX;
+pub(crate) const LAST_STAGE: u32 = u32::MAX;
 
 pub(crate) type Turn = (Arc<Participant>, OwnedMutexGuard<()>);
 
@@ -51,30 +51,23 @@ impl Core {
     pub(crate) async fn lock(self: &Arc<Self>, request: LockRequest) -> Result<Vec<LockedRow>> {
         let state = self.state(request.catalog_version).await?;
         self.check(&state, request.relation, request.partition)?;
+        self.refuse_in_doubt(request.relation, Timestamp::MAX)?;
         let (participant, _turn) = self.turn(request.transaction, request.wait.session, request.is_known).await?;
         participant.refuse_late(request.stage)?;
         let mut held = Held::new(&self.locks, Owner::Transaction(request.transaction));
         let taken = unless_aborted(&participant, self.take_rows(&request, &mut held)).await;
         participant.keep(request.stage, held);
         let is_locked = taken.map_err(|error| error.naming_relation(&state))?;
+        let keys: Vec<Bytes> =
+            request.keys.iter().zip(&is_locked).filter(|(_, is_locked)| **is_locked).map(|(key, _)| key.clone()).collect();
+        participant.with_explicit_locks(|locks| locks.add_rows(request.stage, request.relation, request.mode, &keys));
         // Who was waited for may have changed the table.
         self.check_writable(&self.cache.current(), request.relation, request.partition)?;
-        let mut rows = Vec::with_capacity(request.keys.len());
-        for (key, is_locked) in request.keys.iter().zip(is_locked) {
-            if !is_locked {
-                rows.push(LockedRow::Skipped);
-                continue;
-            }
-            rows.push(loop {
-                let view = self.engine.view(request.partition.group);
-                match view.get(request.relation, key, Timestamp::MAX, Some(OwnWrites::all(request.transaction)))? {
-                    ReadOutcome::Missing => break LockedRow::Missing,
-                    ReadOutcome::Row { version, value } => break LockedRow::Found(FoundRow { version, row: value }),
-                    ReadOutcome::Undecided(transaction) => self.resolve(transaction).await?,
-                }
-            });
-        }
-        Ok(rows)
+        let mut found = self.get_locked(&request, keys).await?.into_iter();
+        let row = |is_locked: &bool| {
+            if *is_locked { found.next().flatten().map_or(LockedRow::Missing, LockedRow::Found) } else { LockedRow::Skipped }
+        };
+        Ok(is_locked.iter().map(row).collect())
     }
 
     /// Locks the rows of a request; tells which ones it has.
@@ -190,7 +183,7 @@ impl Core {
         };
         participant.set_phase(Phase::Busy);
         let core = Arc::clone(self);
-        let job = Job::stamped(frame).then(Box::new(move |at| match at {
+        let job = Job::stamped(frame).of(&participant).then(Box::new(move |at| match at {
             Some(at) => core.end(&participant, Outcome::Committed(at)),
             None => participant.set_phase(Phase::Open),
         }));
@@ -229,11 +222,12 @@ impl Core {
         let mut frame = provisional(&participant, plan);
         let (transaction, participants) = (request.transaction, request.participants);
         participant.set_participants(participants.clone());
+        frame.extend(participant.with_explicit_locks(|locks| locks.save(transaction))?);
         frame.push((TRANSACTIONS_GROUP, Record::Prepare { transaction, at: STAMP, participants }));
         participant.set_written();
         participant.set_phase(Phase::Busy);
         let now = self.clock.monotonic();
-        let job = Job::stamped(frame).then(Box::new(move |at| {
+        let job = Job::stamped(frame).of(&participant).then(Box::new(move |at| {
             participant.hear(now);
             participant.set_phase(at.map_or(Phase::Open, Phase::Prepared));
         }));
@@ -257,6 +251,7 @@ impl Core {
         let _turn = participant.turn.lock().await;
         match participant.not_busy().await {
             Phase::Ended(_) => Ok(()),
+            Phase::InDoubt => Err(WorkerError::InDoubt),
             Phase::Open if outcome != Outcome::Aborted => {
                 Err(WorkerError::Background(format!("transaction {id} cannot commit: this worker has not voted")))
             }
@@ -284,12 +279,12 @@ impl Core {
             participant.not_busy().await
         })
         .await;
-        if let Some(vote) = vote_in(participant.phase()) {
+        if let Some(vote) = vote_in(participant.phase())? {
             return Ok(vote);
         }
         participant.aborting.cancel();
         let _turn = participant.turn.lock().await;
-        if let Some(vote) = vote_in(participant.not_busy().await) {
+        if let Some(vote) = vote_in(participant.not_busy().await)? {
             return Ok(vote);
         }
         self.put_end(&participant, Outcome::Aborted, true).await?;
@@ -370,7 +365,7 @@ impl Core {
                         }
                     });
                 }
-                Phase::Open | Phase::Writing | Phase::Busy | Phase::Prepared(_) | Phase::Ended(_) => {}
+                Phase::Open | Phase::Writing | Phase::Busy | Phase::InDoubt | Phase::Prepared(_) | Phase::Ended(_) => {}
             }
         }
     }
@@ -383,47 +378,6 @@ impl Core {
         };
         let transactions = self.participants.all().into_iter().filter(is_silent).map(|participant| participant.session());
         transactions.chain(self.advisory.silent(now, DOUBTFUL)).collect()
-    }
-
-    /// Takes up what was open when the worker stopped: transactions without a vote are aborted, the others get their locks back.
-    pub(crate) async fn recover_transactions(self: &Arc<Self>) -> Result<()> {
-        let mut open = Frame::new();
-        for recovered in self.engine.recovered() {
-            match recovered.state {
-                TransactionState::Open => open.extend(abort_frame(recovered.id)),
-                TransactionState::Prepared { at, participants } => {
-                    let participant = self.participants.enter(recovered.id, Duration::ZERO, || true)?;
-                    let mut held = Held::new(&self.locks, Owner::Transaction(recovered.id));
-                    for (_, relation, key) in recovered.keys {
-                        if !held.take_free(&LockKey::row(relation, key), LockMode::ForUpdate) {
-                            tracing::error!(id = %recovered.id, "a key has two undecided writers");
-                        }
-                    }
-                    participant.keep(LAST_STAGE, held);
-                    participant.keep_entered(self.validator.enter_recovered(recovered.id));
-                    participant.set_written();
-                    participant.set_participants(participants);
-                    participant.set_phase(Phase::Prepared(at));
-                }
-                TransactionState::Committed(_) | TransactionState::Aborted | TransactionState::Unknown => {}
-            }
-        }
-        if !open.is_empty() {
-            self.pipeline.submit(Job::plain(open)).await?;
-        }
-        Ok(())
-    }
-
-    /// A timestamp below which every vote of this worker has its decision.
-    pub(crate) async fn decided_up_to(&self) -> Result<Timestamp> {
-        let now = self.timestamp().await?;
-        // Votes at or below it are applied then; later ones are above it.
-        self.pipeline.settle(now).await;
-        let undecided = self.participants.all().into_iter().filter_map(|participant| match self.engine.transaction_state(participant.id) {
-            TransactionState::Prepared { at, .. } => Some(at),
-            TransactionState::Open | TransactionState::Committed(_) | TransactionState::Aborted | TransactionState::Unknown => None,
-        });
-        Ok(undecided.min().unwrap_or(now).min(now))
     }
 
     fn is_undecided(&self, id: TransactionId) -> bool {
@@ -441,6 +395,7 @@ impl Core {
         let turn = Arc::clone(&participant.turn).lock_owned().await;
         let phase = participant.not_busy().await;
         match phase {
+            Phase::InDoubt => Err(WorkerError::InDoubt),
             _ if participant.aborting.is_cancelled() => Err(WorkerError::TransactionEnded(id)),
             Phase::Ended(_) | Phase::Writing | Phase::Busy => Err(WorkerError::TransactionEnded(id)),
             Phase::Prepared(_) => Err(WorkerError::AlreadyPrepared(id)),
@@ -464,6 +419,9 @@ impl Core {
         })
         .await;
         participant.keep(stage, held);
+        if let Ok(Planned::Ready(plan)) = &planned {
+            participant.with_explicit_locks(|locks| locks.note_write(stage, plan));
+        }
         planned
     }
 
@@ -476,28 +434,42 @@ impl Core {
         Ok(())
     }
 
-    /// Puts the end of a participant into the log, and lets go of it once it is applied. The caller has its turn.
+    /// Puts the end of a participant into the log, and lets go of it once it is applied. The caller has its turn. An end that need not be `durable` takes effect
+    /// even if the log refuses it.
     async fn put_end(self: &Arc<Self>, participant: &Arc<Participant>, outcome: Outcome, durable: bool) -> Result<()> {
         let before = participant.phase();
         if !participant.has_written() && !durable {
             self.end(participant, outcome);
             return Ok(());
         }
-        let at = match outcome {
-            Outcome::Committed(at) => Some(at),
-            Outcome::Aborted => None,
-        };
-        let job = Job::plain(vec![(TRANSACTIONS_GROUP, Record::Decide { transaction: participant.id, outcome: at })]);
+        if let Outcome::Committed(at) = outcome {
+            self.pipeline.announce_commit(at);
+        }
+        let job = Job::plain(decision_frame(participant, outcome));
         let (core, ended) = (Arc::clone(self), Arc::clone(participant));
         participant.set_phase(Phase::Busy);
         let job = job.then(Box::new(move |applied| match applied {
             Some(_) => core.end(&ended, outcome),
-            None => ended.set_phase(before),
+            None if durable => ended.set_phase(before),
+            None => core.end_unlogged(&ended, outcome),
         }));
         fail_point::reached("worker.before_decision");
-        self.pipeline.submit(if durable { job } else { job.buffered() }).await?;
+        if durable {
+            self.pipeline.submit(job).await?;
+        } else if let Err(error) = self.pipeline.submit(job.buffered()).await {
+            tracing::debug!(id = %participant.id, %error, "a decision is deferred");
+        }
         fail_point::reached("worker.decided");
         Ok(())
+    }
+
+    /// Ends a participant whose decision is not in the log yet.
+    fn end_unlogged(&self, participant: &Participant, outcome: Outcome) {
+        if self.engine.transaction_state(participant.id) != TransactionState::Unknown {
+            self.pipeline.defer(decision_frame(participant, outcome));
+            self.engine.assume_decided(participant.id, commit_timestamp(outcome));
+        }
+        self.end(participant, outcome);
     }
 
     fn end(&self, participant: &Participant, outcome: Outcome) {
@@ -519,15 +491,30 @@ fn provisional(participant: &Participant, plan: Plan) -> Frame {
     plan.frame(|changes| Record::Provisional { transaction: participant.id, at: STAMP, changes })
 }
 
-fn abort_frame(transaction: TransactionId) -> Frame {
+pub(crate) fn abort_frame(transaction: TransactionId) -> Frame {
     vec![(TRANSACTIONS_GROUP, Record::Decide { transaction, outcome: None })]
 }
 
-fn vote_in(phase: Phase) -> Option<Vote> {
+fn decision_frame(participant: &Participant, outcome: Outcome) -> Frame {
+    let transaction = participant.id;
+    let mut frame = vec![(TRANSACTIONS_GROUP, Record::Decide { transaction, outcome: commit_timestamp(outcome) })];
+    frame.extend(participant.with_explicit_locks(|locks| locks.removal(transaction)));
+    frame
+}
+
+fn commit_timestamp(outcome: Outcome) -> Option<Timestamp> {
+    match outcome {
+        Outcome::Committed(at) => Some(at),
+        Outcome::Aborted => None,
+    }
+}
+
+fn vote_in(phase: Phase) -> Result<Option<Vote>> {
     match phase {
-        Phase::Prepared(at) => Some(Vote::Prepared(at)),
-        Phase::Ended(outcome) => Some(Vote::Decided(outcome)),
-        Phase::Open | Phase::Writing | Phase::Busy => None,
+        Phase::Prepared(at) => Ok(Some(Vote::Prepared(at))),
+        Phase::Ended(outcome) => Ok(Some(Vote::Decided(outcome))),
+        Phase::InDoubt => Err(WorkerError::InDoubt),
+        Phase::Open | Phase::Writing | Phase::Busy => Ok(None),
     }
 }
 

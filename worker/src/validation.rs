@@ -168,6 +168,7 @@ impl Core {
         let entered = self.validator.enter(id, Footprint { reads: Reads::Keys(reads.clone()), writes }).await?;
         let core = Arc::clone(self);
         let unchanged = read(false, move || core.unchanged(&validation, &reads, id)).await?;
+        self.refuse_old(snapshot)?;
         if unchanged { Ok(entered) } else { Err(WorkerError::Serialization) }
     }
 

@@ -46,6 +46,11 @@ pub(crate) struct Writing {
 }
 
 impl Writing {
+    /// What it writes.
+    pub(crate) fn relations(&self) -> &[RelationId] {
+        &self.relations
+    }
+
     /// Whether keeping this one makes keeping `later` needless.
     pub(crate) fn covers(&self, later: &Self) -> bool {
         self.number < later.number && later.relations.iter().all(|relation| self.relations.contains(relation))

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use catalog::objects::{IndexScope, Maintenance};
 use catalog::state::CatalogState;
 use common::ids::{GroupId, Oid, OwnWrites, PartitionId, RelationId, Timestamp, TransactionId};
 use rpc::locks::{LockMode, LockWait};
@@ -16,7 +15,7 @@ use rpc::worker_api::{PartitionWrites, Precondition, RowWrite, WriteOutcome};
 use storage::{Change, Engine, Frame, Gap, ReadOutcome, Record};
 
 use crate::core::Core;
-use crate::entries::{Entry, EntryMaker, table_key};
+use crate::entries::{Entry, EntryMaker, local_makers, table_key};
 use crate::error::{Result, WorkerError};
 use crate::locks::{Held, LockKey};
 use crate::sizes::SizeChange;
@@ -43,6 +42,11 @@ impl Plan {
         for change in self.groups.values().flatten() {
             keys.add_key(change.relation, &change.key);
         }
+    }
+
+    /// Whether it writes this key.
+    pub(crate) fn writes(&self, relation: RelationId, key: &[u8]) -> bool {
+        self.groups.values().flatten().any(|change| change.relation == relation && change.key == key)
     }
 
     /// As a frame of one record for each group.
@@ -73,19 +77,12 @@ struct Target {
 }
 
 impl Target {
-    fn new(state: &CatalogState, relation: RelationId) -> Result<Self> {
+    fn new(state: &CatalogState, relation: RelationId, own: Option<TransactionId>) -> Result<Self> {
         let Some(table) = state.table_of_storage(relation).filter(|table| table.storage == relation) else {
             return Ok(Self { indexes: Vec::new(), is_fed: false, is_table: false });
         };
-        let (mut indexes, mut is_fed) = (Vec::new(), false);
-        for index in state.indexes_of(&table).filter(|index| index.has_entries()) {
-            match &index.scope {
-                IndexScope::Local => indexes.push(EntryMaker::new(&table, index)?),
-                IndexScope::Global { maintenance: Maintenance::Async, .. } => is_fed = true,
-                IndexScope::Global { maintenance: Maintenance::Sync, .. } => {}
-            }
-        }
-        Ok(Self { indexes, is_fed, is_table: true })
+        let is_fed = state.indexes_of(&table).any(|index| index.is_asynchronous());
+        Ok(Self { indexes: local_makers(state, &table, own)?, is_fed, is_table: true })
     }
 }
 
@@ -135,7 +132,7 @@ pub(crate) async fn plan(
     for (key, mode) in keys {
         held.take(key, mode, wait).await?;
     }
-    let targets = parts.iter().map(|p| Ok((p.relation, Target::new(&state, p.relation)?))).collect::<Result<_>>()?;
+    let targets = parts.iter().map(|p| Ok((p.relation, Target::new(&state, p.relation, own)?))).collect::<Result<_>>()?;
     let mut planner = Planner {
         engine: Arc::clone(&core.engine),
         state,

@@ -1,0 +1,177 @@
+//! The pipeline's end: appends stamped batches to the log, and ends their jobs.
+//!
+//! A decision needs no disk space to take effect. One that the log refuses is *deferred*: it is written before any later commit, so that the log
+//! keeps the order in which locks were handed on. A crash loses it as it loses any unsynced decision, and recovery reaches it again.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use common::error::{Report, SqlError};
+use common::ids::Timestamp;
+use common::simulation::{self, InjectedBug};
+use common::sqlstate::SqlState;
+use parking_lot::Mutex;
+use storage::{Engine, Frame, Record, StorageError};
+use tokio::sync::mpsc;
+
+use super::doubts::Doubts;
+use super::flights::Flights;
+use super::{Batch, Job};
+
+/// Frames of one append.
+const APPEND_MAX: usize = 4_096;
+
+/// Writes to the log.
+pub(super) struct Appender {
+    engine: Arc<Engine>,
+    flights: Arc<Flights>,
+    pub(super) doubts: Doubts,
+    /// At most one for each transaction that the log has as undecided.
+    deferred: Mutex<Vec<Frame>>,
+    has_deferred: AtomicBool,
+}
+
+impl Appender {
+    pub(super) fn new(engine: Arc<Engine>, flights: Arc<Flights>) -> Self {
+        Self { engine, flights, doubts: Doubts::default(), deferred: Mutex::default(), has_deferred: AtomicBool::new(false) }
+    }
+
+    /// What the thread does: all that is stamped goes together.
+    pub(super) async fn run(&self, mut batches: mpsc::Receiver<Batch>) {
+        while let Some(first) = batches.recv().await {
+            simulation::blocking_time().await;
+            let mut count = first.jobs.len();
+            let mut together = vec![first];
+            while count < APPEND_MAX
+                && let Ok(batch) = batches.try_recv()
+            {
+                count += batch.jobs.len();
+                together.push(batch);
+            }
+            self.write(together);
+        }
+    }
+
+    /// Appends batches with one sync, and ends their jobs.
+    pub(super) fn write(&self, batches: Vec<Batch>) {
+        let (mut frames, mut jobs, mut flights) = (Vec::new(), Vec::new(), Vec::new());
+        for batch in batches {
+            flights.extend(batch.flight);
+            for (mut job, at) in batch.jobs {
+                frames.push(std::mem::take(&mut job.frame));
+                jobs.push((job, at));
+            }
+        }
+        let results = match self.write_deferred() {
+            Err(error) if !flights.is_empty() => vec![Err(certain(&error)); frames.len()],
+            Ok(()) | Err(_) => self.append(&frames),
+        };
+        let mut newest = Timestamp::MIN;
+        for (((job, at), frame), result) in jobs.iter_mut().zip(&frames).zip(&results) {
+            match result {
+                Ok(()) => newest = newest.max(newest_in(frame)),
+                Err(error) if job.stamped && is_uncertain(error) => {
+                    self.doubts.add(job.doubt(*at, frame));
+                }
+                Err(_) => {}
+            }
+        }
+        self.flights.advance(newest);
+        // Readers may go on before the writers hear of it, never the other way round.
+        drop(flights);
+        for ((job, at), result) in jobs.into_iter().zip(results) {
+            job.end(result.as_ref().map(|()| at));
+        }
+    }
+
+    /// One result for each frame.
+    fn append(&self, frames: &[Frame]) -> Vec<Result<(), Report>> {
+        match self.engine.append(frames) {
+            Ok(_) => vec![Ok(()); frames.len()],
+            // Nothing was written, and the reason may lie in one frame: it is too large, or it adds rows to a full disk.
+            Err(error) if frames.len() > 1 && error.sqlstate() != SqlState::STATEMENT_COMPLETION_UNKNOWN => {
+                frames.chunks(1).flat_map(|frame| self.append(frame)).collect()
+            }
+            Err(error) => {
+                tracing::error!(%error, "the log could not be written");
+                vec![Err(error.report()); frames.len()]
+            }
+        }
+    }
+
+    /// Appends a job without a sync if that takes no time; gives it back otherwise.
+    pub(super) fn write_at_once(&self, mut job: Job, at: Timestamp) -> Result<Result<Timestamp, Report>, Box<Job>> {
+        if self.has_deferred() {
+            return Err(Box::new(job));
+        }
+        let frames = [std::mem::take(&mut job.frame)];
+        match self.engine.append_at_once(&frames).transpose() {
+            Some(appended) => Ok(end_buffered(job, at, appended.map(drop))),
+            None => {
+                [job.frame] = frames;
+                Err(Box::new(job))
+            }
+        }
+    }
+
+    /// Appends a job without a sync.
+    pub(super) fn write_buffered(&self, mut job: Job, at: Timestamp) -> Result<Timestamp, Report> {
+        let frames = [std::mem::take(&mut job.frame)];
+        let appended = self.write_deferred().and_then(|()| self.engine.append_buffered(&frames));
+        end_buffered(job, at, appended.map(drop))
+    }
+
+    /// Makes durable all that was appended or deferred before.
+    pub(super) fn sync(&self) -> Result<(), Report> {
+        self.write_deferred().and_then(|()| self.engine.append(&[])).map(drop).map_err(|error| certain(&error))
+    }
+
+    pub(super) fn defer(&self, decision: Frame) {
+        let mut deferred = self.deferred.lock();
+        deferred.push(decision);
+        self.has_deferred.store(true, Ordering::SeqCst);
+    }
+
+    pub(super) fn has_deferred(&self) -> bool {
+        self.has_deferred.load(Ordering::SeqCst)
+    }
+
+    fn write_deferred(&self) -> Result<(), StorageError> {
+        if !self.has_deferred() {
+            return Ok(());
+        }
+        let mut deferred = self.deferred.lock();
+        self.engine.append_buffered(&deferred)?;
+        deferred.clear();
+        self.has_deferred.store(false, Ordering::SeqCst);
+        Ok(())
+    }
+}
+
+/// Ends a job that nobody waits for at its channel.
+fn end_buffered(job: Job, at: Timestamp, appended: Result<(), StorageError>) -> Result<Timestamp, Report> {
+    let result = appended.map(|()| at).map_err(|error| certain(&error));
+    job.end(result.as_ref().copied());
+    result
+}
+
+/// Whether the frames of a failed append may reappear.
+fn is_uncertain(error: &Report) -> bool {
+    error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN && !simulation::has_bug(InjectedBug::FailedSyncAborts)
+}
+
+/// The error of an append that commits nothing, whether or not its frames reappear.
+fn certain(error: &StorageError) -> Report {
+    let report = error.report();
+    if report.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN { Report { sqlstate: SqlState::IO_ERROR, ..report } } else { report }
+}
+
+/// The highest timestamp at which the frame commits or prepares anything.
+fn newest_in(frame: &Frame) -> Timestamp {
+    let timestamps = frame.iter().filter_map(|(_, record)| match record {
+        Record::Write { at, .. } | Record::Prepare { at, .. } => Some(*at),
+        Record::Decide { outcome, .. } => *outcome,
+        Record::Provisional { .. } | Record::Undo { .. } | Record::Metadata { .. } | Record::DropRange { .. } => None,
+    });
+    timestamps.max().unwrap_or(Timestamp::MIN)
+}

@@ -1,0 +1,93 @@
+//! What the worker does about transactions that its log has left undecided, after a restart.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::ids::{RelationId, Timestamp};
+use rpc::locks::LockMode;
+use storage::{RecoveredTransaction, TransactionState};
+
+use crate::core::Core;
+use crate::error::{Result, WorkerError};
+use crate::explicit_locks::ExplicitLocks;
+use crate::locks::{Held, LockKey, Owner};
+use crate::participants::{Participant, Phase};
+use crate::transactions::{LAST_STAGE, abort_frame};
+
+impl Core {
+    /// Takes up what was open when the worker stopped: transactions without a prepare are aborted, the others get their locks back.
+    pub(crate) async fn recover_transactions(self: &Arc<Self>) -> Result<()> {
+        let mut prepared = Vec::new();
+        for recovered in self.engine.recovered() {
+            match &recovered.state {
+                TransactionState::Open => {
+                    self.participants.forbid(recovered.id);
+                    self.pipeline.defer(abort_frame(recovered.id));
+                }
+                TransactionState::Prepared { at, participants } => {
+                    let participant = self.participants.enter(recovered.id, Duration::ZERO, || true)?;
+                    self.recover_explicit_locks(&participant)?;
+                    participant.keep_entered(self.validator.enter_recovered(recovered.id));
+                    participant.set_written();
+                    participant.set_participants(participants.clone());
+                    participant.set_phase(Phase::Prepared(*at));
+                    prepared.push((participant, recovered));
+                }
+                TransactionState::Committed(_) | TransactionState::Aborted | TransactionState::Unknown => {}
+            }
+        }
+        for (participant, recovered) in prepared {
+            self.recover_write_locks(&participant, recovered);
+        }
+        // A worker whose disk is full starts all the same, and serves reads.
+        self.pipeline.write_deferred().await;
+        Ok(())
+    }
+
+    fn recover_explicit_locks(&self, participant: &Participant) -> Result<()> {
+        let locks = ExplicitLocks::load(&self.engine, participant.id)?;
+        let mut held = Held::new(&self.locks, Owner::Transaction(participant.id));
+        for table in locks.retake(&self.locks, &mut held) {
+            participant.keep_table(LAST_STAGE, table);
+        }
+        participant.keep(LAST_STAGE, held);
+        participant.with_explicit_locks(|explicit| *explicit = locks);
+        Ok(())
+    }
+
+    /// The log does not say whether a write left the row's key alone. It did where another transaction holds FOR KEY SHARE, so these locks are
+    /// taken after all explicit ones.
+    fn recover_write_locks(&self, participant: &Participant, recovered: RecoveredTransaction) {
+        let owner = Owner::Transaction(participant.id);
+        let mut held = Held::new(&self.locks, owner);
+        let mut relations = BTreeSet::new();
+        for (_, relation, key) in recovered.keys {
+            relations.insert(relation);
+            let key = LockKey::row(relation, key);
+            if !held.take_free(&key, LockMode::ForUpdate) && !held.take_free(&key, LockMode::ForNoKeyUpdate) {
+                tracing::error!(id = %participant.id, "a key has two undecided writers");
+            }
+        }
+        participant.keep(LAST_STAGE, held);
+        // LOCK TABLE and new indexes wait for it, as for any writer.
+        let state = self.cache.current();
+        let has_map = |relation: &RelationId| state.partition_map(*relation).is_some();
+        participant.keep_writing(LAST_STAGE, self.writers.enter(&self.cache, relations.into_iter().filter(has_map), owner).1);
+    }
+
+    /// A timestamp below which every prepare of this worker has a durable decision.
+    pub(crate) async fn decided_up_to(&self) -> Result<Timestamp> {
+        let now = self.timestamp().await?;
+        // Prepares at or below it are applied then; later ones are above it.
+        self.pipeline.settle(now).await;
+        let undecided = self.participants.all().into_iter().filter_map(|participant| match self.engine.transaction_state(participant.id) {
+            TransactionState::Prepared { at, .. } => Some(at),
+            TransactionState::Open | TransactionState::Committed(_) | TransactionState::Aborted | TransactionState::Unknown => None,
+        });
+        let up_to = undecided.min().unwrap_or(now).min(now);
+        // Decisions are appended without a sync. After a crash this worker would ask for one that the others have forgotten.
+        self.pipeline.sync().await?;
+        if self.pipeline.has_doubts() { Err(WorkerError::InDoubt) } else { Ok(up_to) }
+    }
+}
