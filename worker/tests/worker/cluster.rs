@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,9 +27,41 @@ use partition::key::{KeyColumn, KeySchema};
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::WorkerDirectory;
 use rpc::worker_api::*;
+use storage::EngineOptions;
+use storage::disk::FaultDisk;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
-use worker::{Worker, WorkerOptions};
+use worker::Worker;
+
+/// Of the workers of [`Cluster::start_with_faults`]: segments of the log and memtables.
+pub(crate) const SMALL_BYTES: usize = 32 << 10;
+
+/// The system's clock, with a date that can be put forward.
+#[derive(Debug, Default)]
+struct TestClock {
+    system: SystemClock,
+    ahead_micros: AtomicI64,
+}
+
+impl Clock for TestClock {
+    fn monotonic(&self) -> Duration {
+        self.system.monotonic()
+    }
+
+    fn unix_micros(&self) -> i64 {
+        self.system.unix_micros() + self.ahead_micros.load(Ordering::Relaxed)
+    }
+}
+
+/// Waits for a condition, within a generous limit.
+pub(crate) async fn until(condition: impl AsyncFn() -> bool) {
+    let holds = async {
+        while !condition().await {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(90), holds).await.expect("the condition comes true");
+}
 
 #[derive(Default)]
 pub(crate) struct Directory(Mutex<HashMap<WorkerId, Arc<Worker>>>);
@@ -49,18 +82,29 @@ pub(crate) struct Cluster {
     pub(crate) service: Arc<CatalogService>,
     pub(crate) cache: Arc<CatalogCache>,
     directory: Arc<Directory>,
-    clock: Arc<dyn Clock>,
+    clock: Arc<TestClock>,
+    /// The disk of each worker's present life, in a cluster with faults.
+    disks: Option<Mutex<HashMap<u32, FaultDisk>>>,
     stop: CancellationToken,
 }
 
 impl Cluster {
     pub(crate) async fn start(workers: u32) -> Self {
+        Self::start_over(workers, None).await
+    }
+
+    /// With disks that can fail, small segments and small memtables.
+    pub(crate) async fn start_with_faults(workers: u32) -> Self {
+        Self::start_over(workers, Some(Mutex::default())).await
+    }
+
+    async fn start_over(workers: u32, disks: Option<Mutex<HashMap<u32, FaultDisk>>>) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-        let service = CatalogService::open(&dir.path().join("catalog"), Arc::clone(&clock)).unwrap();
+        let clock = Arc::<TestClock>::default();
+        let service = CatalogService::open(&dir.path().join("catalog"), Arc::clone(&clock) as Arc<dyn Clock>).unwrap();
         let stop = CancellationToken::new();
         let cache = CatalogCache::start(Arc::clone(&service) as Arc<dyn CatalogApi>, stop.clone()).await.unwrap();
-        let cluster = Self { dir, service, cache, directory: Arc::default(), clock, stop };
+        let cluster = Self { dir, service, cache, directory: Arc::default(), clock, disks, stop };
         for number in 1..=workers {
             assert_eq!(cluster.open(number).await.id(), WorkerId(number));
         }
@@ -73,10 +117,17 @@ impl Cluster {
         let mut last = None;
         for _ in 0..200 {
             let data = self.dir.path().join(format!("w{number}"));
-            let options = WorkerOptions { data, address: format!("worker-{number}"), groups: 2 };
+            let mut options = EngineOptions { groups: 2, ..EngineOptions::new(data) };
+            if let Some(disks) = &self.disks {
+                let disk = FaultDisk::new();
+                disks.lock().insert(number, disk.clone());
+                options =
+                    EngineOptions { disk: Arc::new(disk), segment_bytes: SMALL_BYTES as u64, memtable_bytes_max: SMALL_BYTES, ..options };
+            }
+            let (address, clock) = (format!("worker-{number}"), Arc::clone(&self.clock) as Arc<dyn Clock>);
             let directory = Arc::clone(&self.directory) as Arc<dyn WorkerDirectory>;
             let catalog = Arc::clone(&self.service) as Arc<dyn CatalogApi>;
-            match Worker::open(options, catalog, Arc::clone(&self.cache), directory, Arc::clone(&self.clock)).await {
+            match Worker::open_over(options, address, catalog, Arc::clone(&self.cache), directory, clock).await {
                 Ok(worker) => {
                     self.directory.0.lock().insert(worker.id(), Arc::clone(&worker));
                     return worker;
@@ -86,6 +137,21 @@ impl Cluster {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         panic!("worker {number} does not open: {last:?}");
+    }
+
+    pub(crate) fn disk(&self, number: u32) -> FaultDisk {
+        self.disks.as_ref().unwrap().lock()[&number].clone()
+    }
+
+    /// The length of a worker's log files.
+    pub(crate) fn log_bytes(&self, number: u32) -> u64 {
+        let files = std::fs::read_dir(self.dir.path().join(format!("w{number}/log"))).unwrap();
+        files.filter_map(|file| file.ok()?.metadata().ok()).map(|file| file.len()).sum()
+    }
+
+    /// So that the horizon of garbage collection passes all that has happened.
+    pub(crate) fn let_a_minute_pass(&self) {
+        self.clock.ahead_micros.fetch_add(60_000_000, Ordering::Relaxed);
     }
 
     /// Ends a worker as a crash does.

@@ -7,10 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use catalog::changes::Change;
 use catalog::objects::{Index, Maintenance, PartitionMap};
+use common::datum::Datum;
 use common::ids::{Oid, Timestamp, WorkerId};
 use rpc::worker_api::*;
 
-use crate::cluster::{Cluster, TestTable, entry_key, row};
+use crate::cluster::{Cluster, SMALL_BYTES, TestTable, entry_key, n_of, row, until};
 
 /// Waits until the index is as new as `at` everywhere.
 async fn fresh(cluster: &Cluster, index: &Index, at: Timestamp, workers: u32) {
@@ -197,4 +198,61 @@ async fn crashes_of_either_side_lose_nothing() {
     let at = cluster.now().await;
     fresh(&cluster, &index, at, 2).await;
     assert_eq!(check(&cluster, &table, &index, at).await, expected);
+}
+
+/// The entries' keys are exactly those that the rows have at the snapshot.
+async fn check_keys(cluster: &Cluster, table: &TestTable, index: &Index, at: Timestamp) {
+    let at = ReadAt::Snapshot(at);
+    let entry =
+        |(key, found): (Bytes, FoundRow)| [index.key.key(&[Datum::Int4(n_of(&found.row).unwrap())]).unwrap(), key.to_vec()].concat();
+    let expected: BTreeSet<Vec<u8>> = cluster.all(table.storage, &cluster.map(table.storage), at).await.into_iter().map(entry).collect();
+    let entries = cluster.all(index.storage, &cluster.map(index.storage), at).await;
+    assert_eq!(entries.into_iter().map(|(key, _)| key.to_vec()).collect::<BTreeSet<_>>(), expected);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_log_is_let_go_while_an_owner_is_away_and_the_index_is_rebuilt() {
+    let cluster = Cluster::start_with_faults(2).await;
+    let table = cluster.table(2).await;
+    let (here, there) = crate::transactions::one_each(&cluster, &table);
+    for step in 0..40 {
+        cluster.insert(&table, here + step, Some(step as i32 * 25)).await;
+        cluster.insert(&table, there + step, Some(step as i32 * 25)).await;
+    }
+    let index = cluster.index(&table, false, Some(Maintenance::Async)).await;
+    let text = "x".repeat(SMALL_BYTES / 16);
+    for round in 0..2 {
+        fresh(&cluster, &index, cluster.now().await, 2).await;
+        let away = cluster.hide(2);
+        cluster.put(&table, here + 30 + round, None, Precondition::None).await;
+        let in_the_gap = cluster.now().await;
+        for step in 0..400 {
+            let id = here + step % 20;
+            cluster.put(&table, id, Some(row(id, Some(((step * 37 + round) % 1_000) as i32), &text)), Precondition::None).await;
+        }
+        until(async || cluster.log_bytes(1) < 16 * SMALL_BYTES as u64).await;
+        cluster.worker(1).index_lag().await.unwrap();
+        if round == 1 {
+            cluster.crash(1);
+            cluster.open(1).await;
+        }
+        cluster.show(away);
+        // Only a timestamp after the rebuild's snapshot is fresh.
+        let is_fresh = async |at| {
+            let (first, second) = (cluster.worker(1), cluster.worker(2));
+            first.index_fresh(cluster.version(), index.oid, at, 2_000).await.unwrap()
+                && second.index_fresh(cluster.version(), index.oid, at, 2_000).await.unwrap()
+        };
+        until(async || is_fresh(cluster.now().await).await).await;
+        cluster.put(&table, here, Some(row(here, Some(999), "")), Precondition::None).await;
+        let at = cluster.now().await;
+        fresh(&cluster, &index, at, 2).await;
+        check_keys(&cluster, &table, &index, at).await;
+        if is_fresh(in_the_gap).await {
+            let (worker, partition) = cluster.route(&table, here);
+            let context = cluster.context(ReadAt::Snapshot(in_the_gap), None);
+            let read = worker.get(GetRequest { context, relation: table.storage, partition, keys: Vec::new() }).await;
+            assert!(read.is_err(), "the index lacks a deletion at a snapshot that can still be read");
+        }
+    }
 }

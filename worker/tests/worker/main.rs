@@ -3,7 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "all of this is tests")]
 
 mod cluster;
+mod failures;
 mod feed;
 mod indexes;
+mod scans;
 mod statements;
 mod transactions;

@@ -18,7 +18,7 @@ async fn lock(cluster: &Cluster, table: &TestTable, transaction: TransactionId, 
     Ok(worker.lock(request).await?.into_iter().map(LockedRow::found).collect())
 }
 
-async fn write(cluster: &Cluster, table: &TestTable, transaction: TransactionId, id: i64, n: i32) -> Answer<WriteResponse> {
+pub(crate) async fn write(cluster: &Cluster, table: &TestTable, transaction: TransactionId, id: i64, n: i32) -> Answer<WriteResponse> {
     let (worker, _) = cluster.route(table, id);
     let partitions = vec![cluster.write(table, id, Some(row(id, Some(n), "")), Precondition::None)];
     worker
@@ -34,7 +34,7 @@ async fn write(cluster: &Cluster, table: &TestTable, transaction: TransactionId,
         .await
 }
 
-fn commit(cluster: &Cluster, transaction: TransactionId, writes: Vec<PartitionWrites>) -> CommitRequest {
+pub(crate) fn commit(cluster: &Cluster, transaction: TransactionId, writes: Vec<PartitionWrites>) -> CommitRequest {
     CommitRequest {
         catalog_version: cluster.version(),
         transaction: Some(transaction),
@@ -45,7 +45,7 @@ fn commit(cluster: &Cluster, transaction: TransactionId, writes: Vec<PartitionWr
     }
 }
 
-fn prepare(cluster: &Cluster, transaction: TransactionId, writes: Vec<PartitionWrites>) -> PrepareRequest {
+pub(crate) fn prepare(cluster: &Cluster, transaction: TransactionId, writes: Vec<PartitionWrites>) -> PrepareRequest {
     let participants = vec![WorkerId(1), WorkerId(2)];
     PrepareRequest {
         catalog_version: cluster.version(),
@@ -59,7 +59,7 @@ fn prepare(cluster: &Cluster, transaction: TransactionId, writes: Vec<PartitionW
 }
 
 /// A row on worker 1 and a row on worker 2.
-fn one_each(cluster: &Cluster, table: &TestTable) -> (i64, i64) {
+pub(crate) fn one_each(cluster: &Cluster, table: &TestTable) -> (i64, i64) {
     let first = cluster.route(table, 1).0.id();
     if first == WorkerId(1) { (1, 1_001) } else { (1_001, 1) }
 }
