@@ -43,6 +43,8 @@ pub(crate) enum Climate {
     Restarts,
     /// Messages are slow, and clients go away.
     Vanishing,
+    /// Syncs fail often.
+    FailingSyncs,
 }
 
 /// The generator, and the weather. Clones share it.
@@ -80,6 +82,7 @@ impl Chance {
         match climate {
             Climate::Any => any,
             Climate::Restarts => Weather { crash_per_million: 4_000, crash_every_ms: 1_500, disk_death_per_million: 3_000, ..any },
+            Climate::FailingSyncs => Weather { sync_error_per_million: 50_000, ..any },
             Climate::Vanishing => Weather {
                 slow_permille: 10,
                 slow_vote_permille: 500,

@@ -4,7 +4,7 @@
 //! deadlock finder and validation, the storage engine, the catalog and its oracle. What is simulated is what lies around: the clock and everything random
 //! ([`interposed`]), the [`network`] (as an implementation of `rpc`'s traits), the workers' [`disk`]s. [`chance`] decides how long each message and each sync takes, what gets lost, and
 //! who dies at which step; [`workload`] is what clients do, [`scenario`] one seed from beginning to end, [`history`] what must hold of what the clients
-//! saw. [`plants`] are faults that show that the simulation finds faults.
+//! saw, [`counters`] of what is read in the middle of a commit. [`plants`] are faults that show that the simulation finds faults.
 //!
 //! It is a crate of its own, above all others, because it needs the insides of all kinds of nodes at once (`tests` sees only the finished binary),
 //! and because it is the one place that stands in for functions of the C library, which takes unsafe code.
@@ -19,6 +19,7 @@
 mod catalog_client;
 mod chance;
 mod cluster;
+mod counters;
 mod disk;
 mod driver;
 mod history;
@@ -107,7 +108,9 @@ fn failed(why: &str) -> ExitCode {
 
 /// Makes the tables, and lets each coordinator plan each kind of statement, so that seeds find it done.
 async fn prepare(cluster: &Arc<Cluster>) -> Result<(), String> {
-    for (number, statements) in (1..=cluster::COORDINATORS).map(|n| (n, if n == 1 { workload::tables() } else { Vec::new() })) {
+    for (number, statements) in
+        (1..=cluster::COORDINATORS).map(|n| (n, if n == 1 { [workload::tables(), counters::tables()].concat() } else { Vec::new() }))
+    {
         let connection = Connection::open(cluster, Place::Coordinator(number), &[]).map_err(|error| error.to_string())?;
         for text in statements.iter().map(String::as_str).chain(workload::WARM_UP) {
             match connection.run(text).await {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Report;
-use common::simulation::{SimulatedNode, Simulation, as_node};
+use common::simulation::{InjectedBug, SimulatedNode, Simulation, as_node};
 use parking_lot::Mutex;
 use rpc::error::RpcError;
 use rpc::worker_api::Answer;
@@ -17,6 +17,7 @@ use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::chance::Chance;
+use crate::counters::Observer;
 use crate::disk::SimulatedDisk;
 use crate::plants::Plant;
 use crate::trace::Trace;
@@ -66,6 +67,7 @@ struct Nodes {
 pub(crate) struct Network {
     pub(crate) chance: Chance,
     pub(crate) trace: Trace,
+    pub(crate) observer: Observer,
     plant: Mutex<Option<Plant>>,
     nodes: Mutex<Nodes>,
     restarts: mpsc::UnboundedSender<Restart>,
@@ -99,7 +101,10 @@ struct Fate {
 impl Network {
     pub(crate) fn new(chance: Chance, trace: Trace) -> (Arc<Self>, mpsc::UnboundedReceiver<Restart>) {
         let (restarts, restarting) = mpsc::unbounded_channel();
-        (Arc::new(Self { chance, trace, plant: Mutex::default(), nodes: Mutex::default(), restarts }), restarting)
+        (
+            Arc::new(Self { chance, trace, observer: Observer::default(), plant: Mutex::default(), nodes: Mutex::default(), restarts }),
+            restarting,
+        )
     }
 
     /// Which fault was planted.
@@ -326,5 +331,17 @@ impl Simulation for Hooks {
 
     fn blocking_time(&self) -> Duration {
         self.0.chance.millis(self.0.chance.weather().disk_ms_max)
+    }
+
+    fn preempted(&self) {
+        self.0.observer.observe();
+    }
+
+    fn has_bug(&self, bug: InjectedBug) -> bool {
+        let plant = match bug {
+            InjectedBug::CommitVisibleInPart => Plant::CommitVisibleInPart,
+            InjectedBug::FailedSyncAborts => Plant::FailedSyncAborts,
+        };
+        self.0.plant() == Some(plant)
     }
 }

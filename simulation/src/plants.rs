@@ -29,4 +29,8 @@ pub(crate) enum Plant {
     WaitsHidden,
     /// The oracle gives timestamps that it has given before.
     OracleGoesBack,
+    /// Reads of the newest state see a commit while it is being applied.
+    CommitVisibleInPart,
+    /// A worker takes a commit or a prepare whose sync has failed for aborted.
+    FailedSyncAborts,
 }

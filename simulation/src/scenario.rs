@@ -8,6 +8,7 @@ use rpc::worker_api::WorkerApi;
 
 use crate::chance::{Climate, Weather};
 use crate::cluster::{Cluster, WORKERS, places};
+use crate::counters;
 use crate::history::History;
 use crate::network::Place;
 use crate::session::{Connection, Table};
@@ -37,6 +38,7 @@ pub(crate) async fn run(cluster: &Arc<Cluster>, climate: Climate) -> Result<Pass
     let (plan, weather) = (Plan::choose(chance, climate), chance.choose_weather(climate));
     cluster.network.trace.note("plan", [0; 3], || format!("{plan:?} {weather:?} {:?}", cluster.network.plant()));
     let history = Arc::<History>::default();
+    let increments = plan.has_counters.then(|| counters::watch(cluster)).transpose()?;
     chance.set_weather(weather);
     let kept = common::tasks::spawn("kept", workload::keep_alive_forever(Arc::clone(cluster)));
     let nemesis = [common::tasks::spawn("crashes", crashes(Arc::clone(cluster))), common::tasks::spawn("cuts", cuts(Arc::clone(cluster)))];
@@ -44,7 +46,8 @@ pub(crate) async fn run(cluster: &Arc<Cluster>, climate: Climate) -> Result<Pass
         let client = Client { cluster: Arc::clone(cluster), history: Arc::clone(&history), number, plan };
         common::tasks::spawn("client", client.run())
     });
-    let clients: Vec<_> = clients.collect();
+    let mut clients: Vec<_> = clients.collect();
+    clients.extend(increments.map(|statements| common::tasks::spawn("counters", counters::increment(Arc::clone(cluster), statements))));
     let mut working = Box::pin(futures::future::join_all(clients));
     let trouble = Duration::from_millis(1_000) + chance.millis(TROUBLE_MS_MAX);
     let mut ended = tokio::time::timeout(trouble, &mut working).await.ok();
@@ -62,6 +65,7 @@ pub(crate) async fn run(cluster: &Arc<Cluster>, climate: Climate) -> Result<Pass
     whole(cluster).await?;
     tokio::time::sleep(SETTLED).await;
     kept.abort();
+    cluster.network.observer.check()?;
     nothing_remains(cluster).await?;
     let lists = final_state(cluster, plan.has_plans).await?;
     history.check(&lists)?;

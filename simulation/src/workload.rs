@@ -64,6 +64,8 @@ pub(crate) struct Plan {
     pub(crate) level: Option<Level>,
     /// Whether there are statements whose plan is made each time, which takes longer than all the rest.
     pub(crate) has_plans: bool,
+    /// Whether the [`crate::counters`] are incremented and observed, which takes plans too.
+    pub(crate) has_counters: bool,
     /// How many of the keys are in use: few make many conflicts.
     pub(crate) keys: u64,
 }
@@ -74,6 +76,7 @@ impl Plan {
             clients: 2 + chance.below(4),
             transactions: 2 + chance.below(5),
             has_plans: chance.permille(100),
+            has_counters: chance.permille(100),
             keys: *chance.pick(&[2, 3, 6]),
             level: *chance.pick(&[
                 None,
@@ -84,7 +87,11 @@ impl Plan {
             ]),
         };
         // Who goes away is to be met by others.
-        if climate == Climate::Vanishing { Self { clients: 6, transactions: 6, keys: 3, has_plans: false, ..any } } else { any }
+        if climate == Climate::Vanishing {
+            Self { clients: 6, transactions: 6, keys: 3, has_plans: false, has_counters: false, ..any }
+        } else {
+            any
+        }
     }
 }
 
@@ -366,7 +373,6 @@ fn is_unknown(error: &Report) -> bool {
     error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN
         || error.sqlstate.as_str().starts_with("08")
         || error.sqlstate.as_str().starts_with("57P")
-        || error.sqlstate.as_str().starts_with("58")
         || error.sqlstate.as_str().starts_with("XX")
 }
 

@@ -101,3 +101,18 @@ fn a_deadlock_that_nobody_sees_is_found() {
 fn an_oracle_that_goes_back_is_found() {
     finds("oracle-goes-back", "any");
 }
+
+#[test]
+fn a_commit_that_is_visible_in_part_is_found() {
+    finds("commit-visible-in-part", "any");
+}
+
+#[test]
+fn a_failed_sync_that_counts_as_an_abort_is_found() {
+    finds("failed-sync-aborts", "failing-syncs");
+}
+
+#[test]
+fn a_commit_whose_sync_fails_has_one_outcome() {
+    passes("--seeds 100 --climate failing-syncs");
+}

@@ -15,12 +15,13 @@
 //! | REPEATABLE READ | also cycles in which no two rw edges follow one another (G-single and its like; lost updates are among them): snapshot isolation |
 //! | SERIALIZABLE | every cycle (G2) |
 //!
-//! At every level: a list never loses what was acknowledged, nothing is appended twice, a read that begins after an acknowledged commit sees it, and a
-//! transaction sees its own writes. Real time counts everywhere, because every snapshot is taken from one oracle.
+//! At every level: a list never loses what was acknowledged, nothing is appended twice, a read that begins after an acknowledged commit sees it, so
+//! does a read that begins after any part of that commit was read, and a transaction sees its own writes.
+//! Real time counts everywhere, because every snapshot is taken from one oracle.
 //!
 //! A transaction whose commit got no answer is taken for committed when somebody has seen one of its appends, and is left out otherwise.
 //!
-//! [`run`] makes histories with real clients. Where money moves between accounts while the lists grow, [`Operation::Total`] is what a statement found in
+//! [`run`] and [`wide`] make histories with real clients. Where money moves between accounts while the lists grow, [`Operation::Total`] is what a statement found in
 //! all accounts together.
 
 pub mod chaos;
@@ -28,6 +29,7 @@ pub mod check;
 mod dependencies;
 mod graph;
 pub mod run;
+pub mod wide;
 
 use std::fmt;
 

@@ -23,6 +23,8 @@ pub enum Kind {
     G2,
     /// A read began after an append was acknowledged, and does not have it.
     Stale,
+    /// A read lacks an append although an earlier read, of any list, has seen its transaction.
+    VisibleInPart,
     /// Two reads of a list cannot both be the beginning of it.
     IncompatibleOrder,
     DuplicateElement,

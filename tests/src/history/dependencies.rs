@@ -1,6 +1,6 @@
 //! From a history to the graph of its dependencies, and what is wrong on the way there.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::check::{Anomaly, Kind};
 use super::graph::{Edge, Graph};
@@ -36,6 +36,7 @@ impl<'a> Dependencies<'a> {
             }
         }
         found.check_stale();
+        found.check_visible_in_part();
         found
     }
 
@@ -188,6 +189,48 @@ impl<'a> Dependencies<'a> {
         for (reader, writer, what) in stale {
             self.report(Kind::Stale, &[reader, writer], what);
         }
+    }
+
+    /// A commit that one read has seen is in every later read: of the same transaction, or of one that begins after the reader has ended.
+    fn check_visible_in_part(&mut self) {
+        let readers: Vec<usize> = (0..self.committed.len()).filter(|at| self.committed[*at]).collect();
+        // For each writer, when the first of those that saw it ended, and who that was.
+        let mut first_seen: HashMap<usize, (u64, usize)> = HashMap::new();
+        for &at in &readers {
+            let ended = (self.transaction(at).ended, at);
+            for writer in self.reads(at).flat_map(|(list, values)| self.other_writers(at, list, values)) {
+                first_seen.entry(writer).and_modify(|first| *first = ended.min(*first)).or_insert(ended);
+            }
+        }
+        let mut found = Vec::new();
+        for at in readers {
+            let (began, mut seen) = (self.transaction(at).began, HashSet::new());
+            for (list, values) in self.reads(at) {
+                let missing = self.orders.get(&list).and_then(|order| order.strip_prefix(values)).unwrap_or_default();
+                let earlier = |writer: usize| match first_seen.get(&writer) {
+                    _ if seen.contains(&writer) => Some([at, writer, at]),
+                    Some((ended, reader)) if *ended < began => Some([at, writer, *reader]),
+                    _ => None,
+                };
+                found.extend(self.other_writers(at, list, missing).find_map(earlier).map(|transactions| (transactions, list)));
+                seen.extend(self.other_writers(at, list, values));
+            }
+        }
+        for (transactions, list) in found {
+            self.report(Kind::VisibleInPart, &transactions, format!("list {list} was read without a commit that had been seen before"));
+        }
+    }
+
+    fn reads(&self, at: usize) -> impl Iterator<Item = (u32, &'a [u64])> {
+        self.transaction(at).operations.iter().filter_map(|operation| match operation {
+            Operation::Read { list, values } => Some((*list, values.as_slice())),
+            Operation::Append { .. } | Operation::Total(_) => None,
+        })
+    }
+
+    /// Who, other than the reader, has appended these values.
+    fn other_writers(&self, reader: usize, list: u32, values: &[u64]) -> impl Iterator<Item = usize> {
+        values.iter().filter_map(move |value| self.writers.get(&(list, *value)).copied()).filter(move |writer| *writer != reader)
     }
 
     fn first_ends(&self, list: u32, order: &[u64]) -> Vec<(u64, usize)> {

@@ -256,7 +256,7 @@ fn is_one_row(list: u32) -> bool {
     (list / 3).is_multiple_of(2)
 }
 
-fn values(rows: &[Vec<Option<String>>]) -> Vec<u64> {
+pub(super) fn values(rows: &[Vec<Option<String>>]) -> Vec<u64> {
     let texts = rows.iter().flat_map(|row| row[0].as_deref().unwrap_or_default().split(','));
     texts.map(|text| text.parse().unwrap_or_else(|_| panic!("{text:?} was read from a list"))).collect()
 }

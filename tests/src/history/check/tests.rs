@@ -107,6 +107,20 @@ fn an_answer_that_is_out_of_date_is_found_at_every_level() {
     }
 }
 
+#[test]
+fn a_commit_that_is_visible_in_part_is_found_at_every_level() {
+    for level in Level::ALL {
+        assert!(kinds(&history(level, true, &["w1:1 w2:2", "r1:1 r2:", "r2:2"])).contains(&Kind::VisibleInPart));
+        // By two readers, one after the other, while the commit is not acknowledged yet.
+        let mut apart = history(level, false, &["w1:1 w2:2", "r1:1", "r2:", "r2:2"]);
+        apart.transactions[0].ended = 1_000;
+        assert!(kinds(&apart).contains(&Kind::VisibleInPart));
+        // When the readers overlap, the second may have been the first.
+        apart.transactions[1].ended = 1_000;
+        assert_eq!(kinds(&apart), []);
+    }
+}
+
 /// Effects before their causes: who sees the second commit must see the first, which was acknowledged before the second began.
 #[test]
 fn a_causal_reverse_is_found() {
@@ -142,7 +156,7 @@ fn a_transaction_sees_what_it_has_written() {
 
 #[test]
 fn an_unknown_outcome_counts_once_it_is_seen() {
-    assert_eq!(found(&["?w1:1 w2:2", "r1:1 r2:", "r2:2"])[1], [Kind::GSingle]);
+    assert_eq!(found(&["?w1:1 w2:2", "r1:1 r2:", "r2:2"])[1], [Kind::VisibleInPart, Kind::GSingle]);
     assert_eq!(found(&["?w1:1 w2:2", "r1: r2:"]), [vec![], vec![], vec![]]);
 }
 
