@@ -176,6 +176,7 @@ impl Memtable {
             grown += row.size();
             self.keys.add(change.relation, &change.key);
             self.rows.insert(row, ());
+            common::simulation::preemption_point();
         }
         self.newest.fetch_max(at.0, Atomic::AcqRel);
         self.touched.store(true, Atomic::Release);
