@@ -1,14 +1,14 @@
 //! Removes the rows of key spaces that the catalog has dropped, once nobody can still read them.
 //!
-//! The last catalog version whose drops are done is in group 0's metadata, so a worker that was away catches up.
+//! The last catalog version whose drops are done is in group 0's metadata, so a worker that was away catches up. The storage gives the disk
+//! space back by itself.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::ids::{CatalogVersion, GroupId, RelationId, Timestamp};
-use storage::{Engine, Frame, Record, ScanEnd, ScanRange};
+use common::ids::{CatalogVersion, GroupId, RelationId};
+use storage::{Engine, Frame, Record};
 use tokio_util::sync::CancellationToken;
 
 use crate::commit::Job;
@@ -17,18 +17,23 @@ use crate::error::Result;
 use crate::reads::read;
 
 /// Between looks.
-const PAUSE: Duration = Duration::from_secs(5);
+const PAUSE: Duration = Duration::from_secs(1);
 /// Group 0's key for the version up to which drops are done.
 const DONE_KEY: &[u8] = b"dropped_until";
 
 /// Follows the catalog until `stop`.
 pub(crate) async fn run(core: Arc<Core>, stop: CancellationToken) {
     let mut done = CatalogVersion(stored(&core));
+    // The oldest snapshot at the last look, unless that look failed.
+    let mut seen = None;
     while stop.run_until_cancelled(tokio::time::sleep(PAUSE)).await.is_some() {
-        let state = core.cache.current();
-        core.sizes.retain(|id| state.partition_maps().any(|map| map.partitions.iter().any(|p| p.id == id)));
         // A snapshot from before a drop still reads what was there; below the oldest one nobody is let in.
         let oldest = core.engine.oldest_snapshot();
+        if seen.replace(oldest) == Some(oldest) {
+            continue;
+        }
+        let state = core.cache.current();
+        core.sizes.forget_dropped(&state);
         let (unread, still_read): (Vec<_>, Vec<_>) = state.dropped_since(done).partition(|(_, dropped)| dropped.at < oldest);
         let first_read = still_read.iter().map(|(_, dropped)| dropped.version).min();
         let due: Vec<_> = unread.into_iter().filter(|(_, dropped)| first_read.is_none_or(|first| dropped.version < first)).collect();
@@ -36,7 +41,10 @@ pub(crate) async fn run(core: Arc<Core>, stop: CancellationToken) {
         let relations: Vec<RelationId> = due.into_iter().map(|(relation, _)| relation).collect();
         match stop.run_until_cancelled(drop_all(&core, until, &relations)).await {
             Some(Ok(())) => done = until,
-            Some(Err(error)) => tracing::warn!(%error, "dropped relations could not be removed"),
+            Some(Err(error)) => {
+                tracing::warn!(%error, "dropped relations could not be removed");
+                seen = None;
+            }
             None => return,
         }
     }
@@ -49,7 +57,7 @@ fn stored(core: &Core) -> u64 {
 
 async fn drop_all(core: &Core, due: CatalogVersion, dropped: &[RelationId]) -> Result<()> {
     let (engine, groups, relations) = (Arc::clone(&core.engine), core.groups, dropped.to_vec());
-    let held = read(false, move || held(&engine, groups, &relations)).await?;
+    let held = read(false, move || Ok(held(&engine, groups, &relations))).await?;
     let drop_range = |(group, relation)| (group, Record::DropRange { relation, lo: Bytes::new(), hi: None });
     let mut frame: Frame = held.into_iter().map(drop_range).collect();
     let value = Some(Bytes::copy_from_slice(&due.0.to_be_bytes()));
@@ -59,17 +67,11 @@ async fn drop_all(core: &Core, due: CatalogVersion, dropped: &[RelationId]) -> R
 }
 
 /// Where dropped rows are. A drop costs every read a little until it is carried out, so none is written for nothing.
-fn held(engine: &Engine, groups: u32, relations: &[RelationId]) -> Result<Vec<(GroupId, RelationId)>> {
+fn held(engine: &Engine, groups: u32, relations: &[RelationId]) -> Vec<(GroupId, RelationId)> {
     let mut held = Vec::new();
     for group in (0..groups).map(GroupId) {
         let view = engine.view(group);
-        for &relation in relations {
-            let all = ScanRange { relation, lo: &[], hi: None, reverse: false };
-            let end = view.scan(all, Timestamp::MAX, None, &mut |_, _, _| ControlFlow::Break(()))?;
-            if end != ScanEnd::Done {
-                held.push((group, relation));
-            }
-        }
+        held.extend(relations.iter().filter(|relation| view.may_have_versions(**relation)).map(|relation| (group, *relation)));
     }
-    Ok(held)
+    held
 }
