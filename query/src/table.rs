@@ -127,8 +127,11 @@ impl TableProvider for PartitaTable {
             return Ok(Arc::new(EmptyExec::new(schema)));
         }
         let limit = if filters.is_empty() { limit } else { None };
+        // An index has no entries for row versions that were replaced before it was built; building one raises the table's epochs.
+        let raised_at = statement.catalog.partition_map(table.storage).map(|map| map.raised_at);
+        let predates_indexes = matches!(statement.read.at, ReadAt::Snapshot(at) if Some(at) < raised_at);
         for way in access::choose(&statement.catalog, &table, &conditions).map_err(raise)? {
-            if is_fresh(&way, &statement).await? {
+            if (matches!(way.structure, Structure::Table) || !predates_indexes) && is_fresh(&way, &statement).await? {
                 return plan(&statement, &table, way, columns, schema, limit);
             }
         }
