@@ -5,6 +5,7 @@
 //! joins, windows, limits and set operations, so only subqueries of those shapes are left to it ([`Shape`]); and where it gives one up after all,
 //! [`ApplyTheRest`] makes an apply of it. So is a subquery without correlation of which DataFusion would not see that it may be NULL.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -27,7 +28,7 @@ pub(crate) fn prepare(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !plan_has_subquery(&plan)? {
         return Ok(plan);
     }
-    Applier { next: 0, prefix: "apply", trusts: true, guard: None }.plan(plan)
+    Applier { next: 0, prefix: "apply", trusts: true, guard: None, rewritten: HashMap::new() }.plan(plan)
 }
 
 /// Makes applies of the correlated subqueries that are left.
@@ -47,7 +48,7 @@ impl OptimizerRule for ApplyTheRest {
         if !plan_has_subquery(&plan)? {
             return Ok(Transformed::no(plan));
         }
-        Ok(Transformed::yes(Applier { next: 0, prefix: "rest", trusts: false, guard: None }.plan(plan)?))
+        Ok(Transformed::yes(Applier { next: 0, prefix: "rest", trusts: false, guard: None, rewritten: HashMap::new() }.plan(plan)?))
     }
 }
 
@@ -151,6 +152,8 @@ struct Applier {
     trusts: bool,
     /// Where the expression that is being rewritten counts: inside of a branch of CASE, its condition.
     guard: Option<Expr>,
+    /// Inner plans by their address, each with what it became. A condition may be rewritten twice, which would double the work at each level of nesting.
+    rewritten: HashMap<*const LogicalPlan, [Arc<LogicalPlan>; 2]>,
 }
 
 impl Applier {
@@ -160,6 +163,7 @@ impl Applier {
     }
 
     fn plan(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        common::interrupt::check();
         let plan = plan.map_children(|child| Ok(Transformed::yes(self.plan(child)?)))?.data;
         match plan {
             LogicalPlan::Filter(filter) => self.filter(filter),
@@ -171,10 +175,16 @@ impl Applier {
 
     /// The inner plan of a subquery, rewritten.
     fn inside(&mut self, subquery: Subquery) -> Result<Subquery> {
+        let address = Arc::as_ptr(&subquery.subquery);
+        if let Some([_, inner]) = self.rewritten.get(&address) {
+            return Ok(Subquery { subquery: Arc::clone(inner), ..subquery });
+        }
         let guard = self.guard.take();
-        let inner = self.plan(Arc::unwrap_or_clone(subquery.subquery))?;
+        let inner = Arc::new(self.plan(LogicalPlan::clone(&subquery.subquery))?);
         self.guard = guard;
-        Ok(Subquery { subquery: Arc::new(inner), ..subquery })
+        // The original is kept so that no other plan gets its address.
+        self.rewritten.insert(address, [Arc::clone(&subquery.subquery), Arc::clone(&inner)]);
+        Ok(Subquery { subquery: inner, ..subquery })
     }
 
     /// The subquery as DataFusion can make a join of it.

@@ -204,7 +204,8 @@ pub fn is_volatile(expr: &Expr) -> Result<bool, Report> {
 
 fn execution_props(settings: &SessionSettings, lookup: Option<Arc<dyn CatalogLookup>>) -> ExecutionProps {
     let mut options = ConfigOptions::new();
-    options.extensions.insert(settings.clone());
+    // Compiled expressions live in the statement cache, and must not keep the types of an old catalog alive. No kernel reads them.
+    options.extensions.insert(SessionSettings { types: Arc::default(), ..settings.clone() });
     if let Some(lookup) = lookup {
         options.extensions.insert(CatalogExtension(lookup));
     }
