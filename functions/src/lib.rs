@@ -43,6 +43,7 @@ pub mod routines;
 mod row_counts;
 mod samples;
 mod set_returning;
+pub mod sizes;
 pub mod typed_expr;
 mod windows;
 

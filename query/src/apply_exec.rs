@@ -3,14 +3,16 @@
 //! The values of the input's rows are looked up among the answers that are there; for new ones the outer columns of the dependent plan become
 //! constants, so that its scans read only the partitions that these leave, and several run at the same time. Answers are kept while there is memory.
 
+mod output;
+
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
 use common::error::Report;
 use common::sqlstate::SqlState;
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, RecordBatchOptions, UInt64Array, new_null_array};
-use datafusion::arrow::compute::{concat_batches, take};
+use datafusion::arrow::array::{Array, AsArray, BooleanArray, RecordBatch};
+use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -30,17 +32,19 @@ use functions::effects::is_volatile_plan;
 use futures::{StreamExt, TryStreamExt};
 
 use crate::apply::{Apply, ApplyKind, seal};
+use crate::batch_sizes::{compacted, slices, total_bytes};
 use crate::call_order::compute_values;
 use crate::errors::raise;
 use crate::join_keys::last_keys;
 use crate::recursion::scan_of_task;
 use crate::short_circuit::guard_operands;
 use crate::waiting_calls::lower_waiting_calls;
+use output::Output;
 
 /// Dependent plans that run at the same time.
 const RUNNING_MAX: usize = 8;
-/// Rows of one batch that the operator gives, about.
-const BATCH_ROWS: usize = 8_192;
+/// Input rows whose answers are held at a time, where an answer may have any number of rows.
+const JOINED_ROWS_MAX: usize = 256;
 
 /// Makes operators of applies.
 pub(crate) struct ApplyPlanner {
@@ -227,7 +231,8 @@ impl ExecutionPlan for ApplyExec {
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let input = self.input.execute(partition, Arc::clone(&context))?;
-        let memory = MemoryConsumer::new("Apply").register(context.memory_pool());
+        // The answers that are kept for later rows can be dropped, which is as good as spilling them.
+        let memory = MemoryConsumer::new("the kept answers of a subquery").with_can_spill(true).register(context.memory_pool());
         let running = Running {
             dependent: Arc::clone(&self.dependent),
             kind: self.kind,
@@ -237,14 +242,14 @@ impl ExecutionPlan for ApplyExec {
             answers: HashMap::new(),
             memory,
         };
-        let rows = futures::stream::try_unfold((input, running), |(mut input, mut running)| async move {
-            match input.try_next().await? {
-                None => Ok(None),
-                Some(batch) => {
-                    let batches = running.answer(&batch).await?;
-                    Ok::<_, DataFusionError>(Some((futures::stream::iter(batches.into_iter().map(Ok)), (input, running))))
-                }
-            }
+        let rows_max = if matches!(self.kind, ApplyKind::Inner | ApplyKind::Left) { JOINED_ROWS_MAX } else { usize::MAX };
+        let input = input.map_ok(move |batch| futures::stream::iter(slices(batch, usize::MAX, rows_max).map(Ok::<_, DataFusionError>)));
+        let rows = futures::stream::try_unfold((input.try_flatten().boxed(), running), |(mut input, mut running)| async move {
+            let Some(batch) = input.try_next().await? else { return Ok(None) };
+            let memory = MemoryConsumer::new("the answers of a subquery").register(running.task.memory_pool());
+            let answers = running.answer(&batch, &memory).await?;
+            let output = Output::new(running.kind, Arc::clone(&running.schema), batch, answers, memory);
+            Ok::<_, DataFusionError>(Some((futures::stream::iter(output), (input, running))))
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows.try_flatten().boxed())))
     }
@@ -280,7 +285,8 @@ struct Running {
 }
 
 impl Running {
-    async fn answer(&mut self, batch: &RecordBatch) -> Result<Vec<RecordBatch>> {
+    /// The answer for each row; `memory` grows by those that are new.
+    async fn answer(&mut self, batch: &RecordBatch, memory: &MemoryReservation) -> Result<Vec<Arc<Answer>>> {
         let is_asked = self.asked(batch)?;
         let mut keys = Vec::with_capacity(batch.num_rows());
         for row in 0..batch.num_rows() {
@@ -289,7 +295,7 @@ impl Running {
             keys.push(is_asked.as_ref().is_none_or(|asked| asked.is_valid(row) && asked.value(row)).then_some(key));
         }
         if self.dependent.is_for_each_row {
-            return self.output(batch, &self.one_by_one(keys).await?);
+            return self.one_by_one(keys, memory).await;
         }
         let mut known: HashMap<&[ScalarValue], Arc<Answer>> = HashMap::new();
         let mut asked: Vec<Vec<ScalarValue>> = Vec::new();
@@ -306,7 +312,7 @@ impl Running {
         let (dependent, kind, task) = (&self.dependent, self.kind, &self.task);
         let calls = asked.into_iter().map(|key| async move {
             let rows = dependent.start(&key, Arc::clone(task)).await?;
-            Ok::<_, DataFusionError>((key, Arc::new(collect(kind, rows).await?)))
+            Ok::<_, DataFusionError>((key, Arc::new(collect(kind, rows, memory).await?)))
         });
         let new: Vec<(Vec<ScalarValue>, Arc<Answer>)> = futures::stream::iter(calls).buffered(RUNNING_MAX).try_collect().await?;
         for (key, answer) in &new {
@@ -321,14 +327,14 @@ impl Running {
         let answers = answers.ok_or_else(|| DataFusionError::Internal("a row of an apply has no answer".into()))?;
         drop(known);
         self.keep(new);
-        self.output(batch, &answers)
+        Ok(answers)
     }
 
-    async fn one_by_one(&self, keys: Vec<Option<Vec<ScalarValue>>>) -> Result<Vec<Arc<Answer>>> {
+    async fn one_by_one(&self, keys: Vec<Option<Vec<ScalarValue>>>, memory: &MemoryReservation) -> Result<Vec<Arc<Answer>>> {
         let mut answers = Vec::with_capacity(keys.len());
         for key in keys {
             answers.push(match key {
-                Some(key) => Arc::new(collect(self.kind, self.dependent.start(&key, Arc::clone(&self.task)).await?).await?),
+                Some(key) => Arc::new(collect(self.kind, self.dependent.start(&key, Arc::clone(&self.task)).await?, memory).await?),
                 None => self.unasked()?,
             });
         }
@@ -361,78 +367,10 @@ impl Running {
             self.memory.free();
         }
     }
-
-    fn output(&self, batch: &RecordBatch, answers: &[Arc<Answer>]) -> Result<Vec<RecordBatch>> {
-        let mut columns = batch.columns().to_vec();
-        match self.kind {
-            ApplyKind::Value => {
-                let values: Vec<ScalarValue> = answers
-                    .iter()
-                    .filter_map(|answer| if let Answer::Value(value) = answer.as_ref() { Some(value.clone()) } else { None })
-                    .collect();
-                if values.is_empty() {
-                    return Ok(Vec::new());
-                }
-                columns.push(ScalarValue::iter_to_array(values)?);
-            }
-            ApplyKind::Exists => {
-                let found: BooleanArray = answers.iter().map(|answer| Some(matches!(answer.as_ref(), Answer::Exists(true)))).collect();
-                columns.push(Arc::new(found));
-            }
-            ApplyKind::Inner | ApplyKind::Left => return self.joined(batch, answers),
-        }
-        Ok(vec![RecordBatch::try_new(Arc::clone(&self.schema), columns)?])
-    }
-
-    /// Each row beside its answer's rows.
-    fn joined(&self, batch: &RecordBatch, answers: &[Arc<Answer>]) -> Result<Vec<RecordBatch>> {
-        let mut batches = Vec::new();
-        let (mut places, mut rights) = (Vec::new(), Vec::new());
-        for (row, answer) in (0_u64..).zip(answers) {
-            let Answer::Rows(right) = answer.as_ref() else { continue };
-            if right.num_rows() > 0 {
-                places.extend(std::iter::repeat_n(row, right.num_rows()));
-                rights.push(right.clone());
-            } else if self.kind == ApplyKind::Left {
-                places.push(row);
-                let nulls: Vec<ArrayRef> = right.schema().fields().iter().map(|f| new_null_array(f.data_type(), 1)).collect();
-                rights.push(RecordBatch::try_new_with_options(
-                    nullable(&right.schema()),
-                    nulls,
-                    &RecordBatchOptions::new().with_row_count(Some(1)),
-                )?);
-            }
-            if places.len() >= BATCH_ROWS {
-                batches.push(self.beside(batch, std::mem::take(&mut places), &std::mem::take(&mut rights))?);
-            }
-        }
-        if !places.is_empty() {
-            batches.push(self.beside(batch, places, &rights)?);
-        }
-        Ok(batches)
-    }
-
-    fn beside(&self, batch: &RecordBatch, places: Vec<u64>, rights: &[RecordBatch]) -> Result<RecordBatch> {
-        let count = places.len();
-        let places = UInt64Array::from(places);
-        let mut columns: Vec<ArrayRef> = Vec::with_capacity(self.schema.fields().len());
-        for column in batch.columns() {
-            columns.push(take(column.as_ref(), &places, None)?);
-        }
-        let right_schema = nullable(&rights[0].schema());
-        columns.extend(concat_batches(&right_schema, rights)?.columns().iter().cloned());
-        let options = RecordBatchOptions::new().with_row_count(Some(count));
-        Ok(RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)?)
-    }
-}
-
-fn nullable(schema: &SchemaRef) -> SchemaRef {
-    use datafusion::arrow::datatypes::{Field, Schema};
-    Arc::new(Schema::new(schema.fields().iter().map(|f| f.as_ref().clone().with_nullable(true)).collect::<Vec<Field>>()))
 }
 
 /// Reads as much of the rows as the kind needs.
-async fn collect(kind: ApplyKind, mut rows: SendableRecordBatchStream) -> Result<Answer> {
+async fn collect(kind: ApplyKind, mut rows: SendableRecordBatchStream, memory: &MemoryReservation) -> Result<Answer> {
     let schema = rows.schema();
     match kind {
         ApplyKind::Exists => {
@@ -455,10 +393,16 @@ async fn collect(kind: ApplyKind, mut rows: SendableRecordBatchStream) -> Result
                 }
             }
             let empty = || ScalarValue::try_from(schema.field(0).data_type());
-            Ok(Answer::Value(value.map_or_else(empty, Ok)?))
+            let value = value.map_or_else(empty, Ok)?;
+            memory.try_grow(value.size())?;
+            Ok(Answer::Value(value))
         }
         ApplyKind::Inner | ApplyKind::Left => {
-            let batches: Vec<RecordBatch> = rows.try_collect().await?;
+            let mut batches = Vec::new();
+            while let Some(batch) = rows.try_next().await? {
+                memory.try_grow(total_bytes(&batch))?;
+                batches.push(compacted(batch)?);
+            }
             Ok(Answer::Rows(concat_batches(&schema, &batches)?))
         }
     }

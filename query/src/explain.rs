@@ -21,12 +21,14 @@ use datafusion::physical_plan::{ExecutionPlan, Partitioning, displayable};
 use crate::access::{Route, RouteKind};
 use crate::apply::ApplyKind;
 use crate::apply_exec::ApplyExec;
+use crate::batch_limits::LimitedExec;
 use crate::call_order::CallsExec;
 use crate::equivalences::VaryingExec;
 use crate::gather::GatherExec;
 use crate::index_lookup::IndexLookupExec;
 use crate::scan_exec::ScanExec;
 use crate::scatter_exec::ScatterExec;
+use crate::yielding::{CheckpointExec, written_condition};
 
 mod expressions;
 
@@ -75,6 +77,7 @@ pub fn lines(plan: &Arc<dyn ExecutionPlan>, analyzed: bool) -> Vec<String> {
 /// Writes an operator and what is below it. `routes` are those of the scans to come, the next one last.
 fn write(plan: &Arc<dyn ExecutionPlan>, depth: usize, analyzed: bool, routes: &mut Vec<Arc<Route>>, lines: &mut Vec<String>) {
     let is_hidden = plan.downcast_ref::<CooperativeExec>().is_some()
+        || plan.is::<CheckpointExec>()
         || plan.downcast_ref::<BufferExec>().is_some()
         || plan.downcast_ref::<VaryingExec>().is_some();
     if let (true, [child]) = (is_hidden, plan.children().as_slice()) {
@@ -82,7 +85,7 @@ fn write(plan: &Arc<dyn ExecutionPlan>, depth: usize, analyzed: bool, routes: &m
     }
     let shown = match plan.downcast_ref::<ScanExec>() {
         Some(scan) => scan_text(scan, routes.pop().as_deref()),
-        None => operator(plan),
+        None => operator(LimitedExec::operator_of(plan)),
     };
     let metrics = match plan.metrics() {
         Some(metrics) if analyzed => {
@@ -96,7 +99,7 @@ fn write(plan: &Arc<dyn ExecutionPlan>, depth: usize, analyzed: bool, routes: &m
     lines.push(format!("{}{arrow}{shown}{metrics}", "  ".repeat(depth)));
     if let Some(scatter) = plan.downcast_ref::<ScatterExec>() {
         let mut routes: Vec<Arc<Route>> = scatter.routes().iter().rev().cloned().collect();
-        write(scatter.fragment(), depth + 1, analyzed, &mut routes, lines);
+        write(scatter.measured_fragment(), depth + 1, analyzed, &mut routes, lines);
     }
     for child in plan.children() {
         write(child, depth + 1, analyzed, routes, lines);
@@ -189,11 +192,11 @@ fn rarer_operator(plan: &Arc<dyn ExecutionPlan>) -> String {
     }
     if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
         let on = join.on().iter().map(|(l, r)| format!("{} = {}", text(l), text(r))).collect::<Vec<_>>().join(" AND ");
-        let filter = join.filter().map(|f| format!(" AND {}", text(f.expression()))).unwrap_or_default();
+        let filter = written_condition(join.filter()).map(|f| format!(" AND {}", text(f))).unwrap_or_default();
         return format!("HashJoin ({}): {on}{filter}", join.join_type().to_string().to_lowercase());
     }
     if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() {
-        let filter = join.filter().map(|f| format!(": {}", text(f.expression()))).unwrap_or_default();
+        let filter = written_condition(join.filter()).map(|f| format!(": {}", text(f))).unwrap_or_default();
         return format!("NestedLoopJoin ({}){filter}", join.join_type().to_string().to_lowercase());
     }
     if let Some(repartition) = plan.downcast_ref::<RepartitionExec>() {

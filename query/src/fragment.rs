@@ -9,12 +9,14 @@ use functions::context::SessionSettings;
 use futures::StreamExt;
 use rpc::worker_api::{Answer, BatchStream, FragmentPlan, FragmentRequest};
 
+use crate::batch_limits::limit_batches;
 use crate::codec;
 use crate::errors::report;
 use crate::memory;
 use crate::scan::ScanSource;
 use crate::scan_exec::FragmentContext;
 use crate::scatter_exec::LocalFragment;
+use crate::yielding::{self, Polled};
 
 /// Starts the fragment; batches come as they are asked for.
 pub fn run(request: FragmentRequest, source: Arc<dyn ScanSource>) -> Answer<BatchStream> {
@@ -28,13 +30,20 @@ pub fn run(request: FragmentRequest, source: Arc<dyn ScanSource>) -> Answer<Batc
     if output >= plan.properties().partitioning.partition_count() {
         return Err(Report::internal(format!("the fragment has no output {output}")));
     }
-    let stream = plan.execute(output, context).map_err(|e| report(&e))?;
-    Ok(stream.map(|batch| batch.map_err(|e| report(&e))).boxed())
+    let open = || {
+        let stream = plan.execute(output, context).map_err(|e| report(&e))?;
+        Ok(stream.map(|batch| batch.map_err(|e| report(&e))).boxed())
+    };
+    match request.plan {
+        FragmentPlan::Encoded(_) => yielding::start(Polled::InTask, open),
+        // It is a part of the coordinator's running plan.
+        FragmentPlan::Local(_) => open(),
+    }
 }
 
 fn decoded(plan: &FragmentPlan, context: &TaskContext) -> Answer<Arc<dyn ExecutionPlan>> {
     match plan {
-        FragmentPlan::Encoded(bytes) => codec::decode(bytes, context).map_err(|e| report(&e)),
+        FragmentPlan::Encoded(bytes) => codec::decode(bytes, context).and_then(limit_batches).map_err(|e| report(&e)),
         FragmentPlan::Local(plan) => match plan.downcast_ref::<LocalFragment>() {
             Some(LocalFragment(plan)) => Ok(Arc::clone(plan)),
             None => Err(Report::internal("a local fragment of another kind")),

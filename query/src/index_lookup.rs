@@ -25,12 +25,14 @@ use futures::{StreamExt, TryStreamExt};
 use rpc::worker_api::{FoundRow, GetRequest};
 
 use crate::access::partition_ref;
+use crate::batch_sizes::RequestSize;
 use crate::context::StatementContext;
 use crate::errors::raise;
+use crate::memory::Reservation;
 use crate::scan::ScanColumn;
 
-/// Rows that may be found twice in one statement are remembered up to this many.
-const REMEMBERED_MAX: usize = 5_000_000;
+/// What is remembered of a row that may be found twice, beside its key.
+const SEEN_KEY_BYTES: usize = 64;
 
 /// The operator: one output partition, over all of its input's.
 #[derive(Debug)]
@@ -104,16 +106,17 @@ impl ExecutionPlan for IndexLookupExec {
             columns: self.columns.clone(),
             schema: self.schema(),
             seen: self.repeats.then(HashSet::new),
+            memory: Reservation::new("an index lookup"),
+            size: RequestSize::default(),
         };
         let batches = futures::stream::select_all(inputs?);
-        let rows = futures::stream::try_unfold((batches, lookup), |(mut batches, mut lookup)| async move {
-            match batches.try_next().await? {
-                None => Ok(None),
-                Some(batch) => {
-                    let rows = lookup.rows(&batch).await.map_err(raise)?;
-                    Ok::<_, DataFusionError>(Some((rows, (batches, lookup))))
-                }
-            }
+        let rows = futures::stream::try_unfold((batches, None, lookup), |(mut batches, rest, mut lookup)| async move {
+            let entries: Option<RecordBatch> = if rest.is_some() { rest } else { batches.try_next().await? };
+            let Some(entries) = entries else { return Ok(None) };
+            let count = lookup.size.keys().min(entries.num_rows());
+            let rows = lookup.rows(&entries.slice(0, count)).await.map_err(raise)?;
+            let rest = (count < entries.num_rows()).then(|| entries.slice(count, entries.num_rows() - count));
+            Ok::<_, DataFusionError>(Some((rows, (batches, rest, lookup))))
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows.boxed())))
     }
@@ -125,6 +128,8 @@ struct Lookup {
     columns: Vec<ScanColumn>,
     schema: SchemaRef,
     seen: Option<HashSet<Bytes>>,
+    memory: Reservation,
+    size: RequestSize,
 }
 
 impl Lookup {
@@ -137,13 +142,10 @@ impl Lookup {
         for key in keys.iter().flatten() {
             let key = Bytes::copy_from_slice(key);
             if let Some(seen) = &mut self.seen {
-                if seen.len() >= REMEMBERED_MAX {
-                    return Err(Report::new(common::sqlstate::SqlState::OUT_OF_MEMORY, "out of memory")
-                        .with_detail("Too many rows were found through an index."));
-                }
                 if !seen.insert(key.clone()) {
                     continue;
                 }
+                self.memory.grow(SEEN_KEY_BYTES + key.len())?;
             }
             by_partition.entry(bounds.route(&key)).or_default().push(key);
         }
@@ -162,6 +164,8 @@ impl Lookup {
             async move { Ok::<_, Report>((keys, worker?.get(request).await?)) }
         });
         let found = try_join_all(calls).await?;
+        let rows = || found.iter().flat_map(|(_, rows)| rows).flatten();
+        self.size.answered(rows().count(), rows().map(|found| found.row.len()).sum());
         self.batch(found.into_iter().flat_map(|(keys, rows)| keys.into_iter().zip(rows)))
     }
 

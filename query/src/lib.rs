@@ -14,7 +14,7 @@
 //! - `correlation`, `correlated_names`: which correlated subqueries become joins, and by what names; `apply`, `apply_exec`: the dependent join for all others;
 //!   `apply_placement`: for which rows it runs.
 //! - [`fragment`]: runs a fragment on a worker. [`codec`]: plans to bytes and back. [`errors`]: DataFusion's errors to reports.
-//! - [`memory`]: the budget that statements share, and spilling.
+//! - [`memory`]: the budget that statements share, and spilling. `batch_limits`, [`batch_sizes`]: batches of a limited size in bytes.
 //! - [`explain`]: plans as text.
 //! - [`row_expression`]: expressions over one row. [`stored_expression`]: those that the catalog keeps for indexes; `index_conditions`: which conditions
 //!   of a query they answer.
@@ -23,6 +23,8 @@ pub mod access;
 mod apply;
 mod apply_exec;
 mod apply_placement;
+mod batch_limits;
+pub mod batch_sizes;
 mod call_order;
 pub mod codec;
 pub mod context;

@@ -71,6 +71,7 @@ pub fn configure(statements_bytes: usize, spill_directory: &Path) -> Result<(), 
     cleared.map_err(|error| io_report(&format!("could not create directory \"{}\"", spill_directory.display()), &error))?;
     let budget = Budget::new(statements_bytes, DiskManagerMode::Directories(vec![spill_directory.to_owned()]));
     BUDGET.store(Arc::new(budget.map_err(|e| report(&e))?));
+    functions::sizes::set_result_bytes_max(statements_bytes);
     Ok(())
 }
 

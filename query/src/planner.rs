@@ -29,6 +29,7 @@ use rpc::worker_api::BatchStream;
 
 use crate::apply_exec::QueryPlanner;
 use crate::apply_placement::PlaceApplies;
+use crate::batch_limits::LimitBatches;
 use crate::call_order::KeepCallOrder;
 use crate::context::StatementContext;
 use crate::correlation::{self, ApplyTheRest, Tolerant};
@@ -44,7 +45,7 @@ use crate::projection_placement::PlaceProjections;
 use crate::recursion::OwnRecursion;
 use crate::scatter_rule::{Colocate, PushIntoScatter};
 use crate::simplify::{Simplify, check_constants};
-use crate::yielding::YieldBetweenBatches;
+use crate::yielding::{self, AddCheckpoints, Polled};
 
 /// Bytes that a merge of ordered streams may read ahead.
 const READ_AHEAD_BYTES: usize = 4 << 20;
@@ -83,9 +84,10 @@ impl Planner {
             .with_config(config)
             .with_runtime_env(memory::runtime())
             .with_analyzer_rules(Vec::new())
-            .with_optimizer_rules(logical_rules())
+            .with_optimizer_rules(yielding::checked_logical(logical_rules()))
             .with_query_planner(Arc::new(QueryPlanner::new(Arc::clone(&simplifier))))
-            .with_physical_optimizer_rules(physical_rules())
+            .with_physical_optimizer_rules(yielding::checked_physical(physical_rules()))
+            .with_physical_optimizer_rule(Arc::new(LimitBatches))
             .build();
         Ok(Self { state, analyzer, simplifier })
     }
@@ -149,8 +151,10 @@ impl Planner {
     /// Starts the operators; batches come as they are asked for.
     pub fn execute(&self, plan: Arc<dyn ExecutionPlan>, context: &Arc<StatementContext>) -> Result<BatchStream, Report> {
         let task = memory::task(self.config_for(context), memory::runtime());
-        let streams = streams(&plan, &Arc::new(task)).map_err(|e| report(&e))?;
-        Ok(futures::stream::iter(streams).flatten().map(|batch| batch.map_err(|e| report(&e))).boxed())
+        yielding::start(Polled::InPlace, || {
+            let streams = streams(&plan, &Arc::new(task)).map_err(|e| report(&e))?;
+            Ok(futures::stream::iter(streams).flatten().map(|batch| batch.map_err(|e| report(&e))).boxed())
+        })
     }
 }
 
@@ -201,13 +205,13 @@ fn physical_rules() -> Vec<PhysicalRule> {
                 Arc::new(SanityCheckPlan::new()),
                 Arc::new(PushIntoScatter),
                 rule,
-                Arc::new(YieldBetweenBatches),
             ]),
             "SanityCheckPlan" => {}
             _ => rules.push(rule),
         }
     }
     rules.push(Arc::new(GatherUnions));
+    rules.push(Arc::new(AddCheckpoints));
     rules
 }
 

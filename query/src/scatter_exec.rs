@@ -24,6 +24,7 @@ use futures::{StreamExt, TryStreamExt};
 use rpc::worker_api::{FragmentPlan, FragmentRequest, PartitionRef};
 
 use crate::access::Route;
+use crate::batch_limits::limit_batches;
 use crate::codec;
 use crate::context::StatementContext;
 use crate::equivalences::has_grouping_sets;
@@ -77,6 +78,8 @@ pub struct ScatterExec {
     routes: Vec<Arc<Route>>,
     properties: Arc<PlanProperties>,
     encoded: OnceLock<Bytes>,
+    /// The fragment as it runs in this process.
+    local: OnceLock<Arc<dyn ExecutionPlan>>,
 }
 
 impl ScatterExec {
@@ -97,7 +100,16 @@ impl ScatterExec {
             EmissionType::Incremental,
             Boundedness::Bounded,
         );
-        Self { fragment, targets, slots, layout, routes, properties: Arc::new(properties), encoded: OnceLock::new() }
+        Self {
+            fragment,
+            targets,
+            slots,
+            layout,
+            routes,
+            properties: Arc::new(properties),
+            encoded: OnceLock::new(),
+            local: OnceLock::new(),
+        }
     }
 
     /// The same with an operator more in its fragment.
@@ -133,6 +145,19 @@ impl ScatterExec {
     /// What EXPLAIN tells, for each table.
     pub fn routes(&self) -> &[Arc<Route>] {
         &self.routes
+    }
+
+    /// The fragment with the metrics of its operators, if it has run in this process.
+    pub(crate) fn measured_fragment(&self) -> &Arc<dyn ExecutionPlan> {
+        self.local.get().unwrap_or(&self.fragment)
+    }
+
+    fn local(&self) -> Result<Arc<dyn ExecutionPlan>> {
+        if let Some(plan) = self.local.get() {
+            return Ok(Arc::clone(plan));
+        }
+        let plan = limit_batches(Arc::clone(&self.fragment))?;
+        Ok(Arc::clone(self.local.get_or_init(|| plan)))
     }
 
     fn encoded(&self) -> Result<Bytes> {
@@ -254,7 +279,7 @@ impl ExecutionPlan for ScatterExec {
             note_reads(&self.fragment, partition, self.targets.len(), target, reads);
         }
         let plan = if statement.directory.is_local(target.worker) {
-            FragmentPlan::Local(Arc::new(LocalFragment(Arc::clone(&self.fragment))) as Arc<dyn Any + Send + Sync>)
+            FragmentPlan::Local(Arc::new(LocalFragment(self.local()?)) as Arc<dyn Any + Send + Sync>)
         } else {
             FragmentPlan::Encoded(self.encoded()?)
         };

@@ -80,7 +80,7 @@ impl RowState for Documents {
     }
 
     fn size(&self) -> usize {
-        self.text.as_ref().map_or(0, String::capacity) + 64
+        self.text.as_ref().map_or(0, String::len) + 64
     }
 }
 

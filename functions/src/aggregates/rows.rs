@@ -9,6 +9,7 @@ use types::error::ValueError;
 
 use super::table::{RowKind, Shape};
 use crate::definition::fail;
+use crate::sizes::{row_bytes, value_bytes};
 use types::order::compare;
 
 /// The running state of one aggregate over one group.
@@ -217,7 +218,7 @@ impl RowState for Joined {
     }
 
     fn size(&self) -> usize {
-        self.bytes.capacity() + 64
+        self.bytes.len() + 64
     }
 }
 
@@ -225,11 +226,14 @@ impl RowState for Joined {
 #[derive(Debug, Default)]
 struct Collected {
     values: Vec<Datum>,
+    bytes: usize,
 }
 
 impl RowState for Collected {
     fn update(&mut self, args: &[Datum]) -> Result<(), ValueError> {
-        self.values.push(args.first().cloned().unwrap_or(Datum::Null));
+        let value = args.first().cloned().unwrap_or(Datum::Null);
+        self.bytes += value_bytes(&value);
+        self.values.push(value);
         Ok(())
     }
 
@@ -239,6 +243,7 @@ impl RowState for Collected {
 
     fn merge(&mut self, state: &[Datum]) -> Result<(), ValueError> {
         if let Some(Datum::Array(values)) = state.first() {
+            self.bytes += row_bytes(values);
             self.values.extend_from_slice(values);
         }
         Ok(())
@@ -249,7 +254,7 @@ impl RowState for Collected {
     }
 
     fn size(&self) -> usize {
-        self.values.capacity() * 48 + 64
+        self.bytes + 64
     }
 }
 
@@ -259,6 +264,7 @@ struct Nested {
     inner: Vec<Dimension>,
     count: i32,
     elements: Vec<Datum>,
+    bytes: usize,
 }
 
 impl Nested {
@@ -269,6 +275,7 @@ impl Nested {
             return fail(SqlState::ARRAY_SUBSCRIPT_ERROR, "cannot accumulate arrays of different dimensionality");
         }
         self.count = self.count.checked_add(count).ok_or_else(array::too_large)?;
+        self.bytes += row_bytes(elements);
         self.elements.extend_from_slice(elements);
         Ok(())
     }
@@ -309,6 +316,6 @@ impl RowState for Nested {
     }
 
     fn size(&self) -> usize {
-        self.elements.capacity() * 48 + 64
+        self.bytes + 64
     }
 }

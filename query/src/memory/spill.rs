@@ -16,6 +16,7 @@ use futures::StreamExt;
 use rpc::worker_api::BatchStream;
 
 use super::Reservation;
+use crate::batch_sizes::compacted;
 use crate::errors::{io_report, report};
 
 /// Appended bytes are written when there are this many.
@@ -108,8 +109,7 @@ impl SpillFile {
 /// A queue of batches: in memory while the budget has room, otherwise in a file.
 pub struct Spool {
     batches: VecDeque<Spooled>,
-    /// `None`: all batches go to the file.
-    memory: Option<Reservation>,
+    memory: Reservation,
     file: SpillFile,
 }
 
@@ -120,16 +120,11 @@ enum Spooled {
 
 impl Default for Spool {
     fn default() -> Self {
-        Self { memory: Some(Reservation::spillable("intermediate rows")), ..Self::on_disk() }
+        Self { batches: VecDeque::new(), memory: Reservation::spillable("intermediate rows"), file: SpillFile::default() }
     }
 }
 
 impl Spool {
-    /// One that leaves the budget to others.
-    pub fn on_disk() -> Self {
-        Self { batches: VecDeque::new(), memory: None, file: SpillFile::default() }
-    }
-
     /// All batches of a stream.
     pub async fn collect(mut batches: BatchStream) -> Result<Self, Report> {
         let mut spool = Self::default();
@@ -141,8 +136,9 @@ impl Spool {
 
     /// Adds a batch at the end.
     pub fn push(&mut self, batch: RecordBatch) -> Result<(), Report> {
+        let batch = compacted(batch).map_err(|e| report(&e))?;
         let bytes = get_record_batch_memory_size(&batch);
-        let spooled = match self.memory.as_ref().is_some_and(|memory| memory.grow(bytes).is_ok()) {
+        let spooled = match self.memory.grow(bytes).is_ok() {
             true => Spooled::Memory { batch, bytes },
             false => Spooled::File(self.file.append_batch(&batch)?),
         };
@@ -154,7 +150,7 @@ impl Spool {
     pub fn pop(&mut self) -> Result<Option<RecordBatch>, Report> {
         match self.batches.pop_front() {
             Some(Spooled::Memory { batch, bytes }) => {
-                self.memory.iter().for_each(|memory| memory.shrink(bytes));
+                self.memory.shrink(bytes);
                 Ok(Some(batch))
             }
             Some(Spooled::File(extent)) => self.file.read_batch(extent).map(Some),

@@ -1,0 +1,107 @@
+//! The memory that values take, and the limits on what functions return.
+//!
+//! Plans give a function no more rows at a time than a sample suggests that it can answer. These limits hold where the sample was wrong.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use common::datum::Datum;
+use common::sqlstate::SqlState;
+use types::error::ValueError;
+
+/// PostgreSQL's largest value.
+const VALUE_BYTES_MAX: usize = 0x3fff_ffff;
+/// What a numeric of everyday size takes beside its `Datum`.
+const NUMERIC_BYTES: usize = 16;
+/// What an allocation takes beside its content.
+const ALLOCATION_BYTES: usize = 16;
+
+static RESULT_BYTES_MAX: AtomicUsize = AtomicUsize::new(VALUE_BYTES_MAX);
+
+/// Sets the memory that one call of a function over a batch may fill, for the whole process.
+pub fn set_result_bytes_max(bytes: usize) {
+    RESULT_BYTES_MAX.store(bytes, Ordering::Relaxed);
+}
+
+/// The memory of a value, about.
+pub fn value_bytes(value: &Datum) -> usize {
+    size_of::<Datum>()
+        + match value {
+            Datum::Array(elements) => row_bytes(elements),
+            other => content_bytes(other),
+        }
+}
+
+/// The memory of a row of values, about.
+pub fn row_bytes(row: &[Datum]) -> usize {
+    size_of::<Vec<Datum>>() + ALLOCATION_BYTES + row.iter().map(value_bytes).sum::<usize>()
+}
+
+/// The bytes of a value's parts that vary in size.
+fn content_bytes(value: &Datum) -> usize {
+    match value {
+        Datum::Text(text) => text.len(),
+        Datum::Bytea(bytes) => bytes.len(),
+        Datum::Numeric(_) => NUMERIC_BYTES,
+        Datum::Array(elements) => elements.iter().map(content_bytes).sum(),
+        _ => 0,
+    }
+}
+
+/// Refuses a value that PostgreSQL cannot hold.
+pub(crate) fn check_value(value: &Datum) -> Result<(), ValueError> {
+    if content_bytes(value) < VALUE_BYTES_MAX {
+        return Ok(());
+    }
+    Err(match value {
+        Datum::Array(_) => {
+            ValueError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("array size exceeds the maximum allowed ({VALUE_BYTES_MAX})"))
+        }
+        _ => out_of_memory(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("Cannot enlarge string buffer to more than {VALUE_BYTES_MAX} bytes.")),
+    })
+}
+
+/// Refuses to go on when a call has filled so much memory.
+pub(crate) fn check_result(bytes: usize) -> Result<(), ValueError> {
+    let limit = RESULT_BYTES_MAX.load(Ordering::Relaxed);
+    if bytes <= limit {
+        return Ok(());
+    }
+    Err(out_of_memory(
+        SqlState::OUT_OF_MEMORY,
+        format!("The results of a function take more than the {limit} bytes that statements may use."),
+    ))
+}
+
+/// Refuses so many bytes as the values of one column, which are found by offsets of 32 bits.
+pub(crate) fn check_column(bytes: usize) -> Result<(), ValueError> {
+    if bytes <= VALUE_BYTES_MAX {
+        return Ok(());
+    }
+    Err(out_of_memory(SqlState::OUT_OF_MEMORY, format!("The values of one column of a batch take more than {VALUE_BYTES_MAX} bytes.")))
+}
+
+fn out_of_memory(sqlstate: SqlState, detail: String) -> ValueError {
+    ValueError::Other { sqlstate, message: "out of memory".to_owned(), detail: Some(detail), hint: None }
+}
+
+/// The results of a function for the rows of a batch so far.
+#[derive(Default)]
+pub(crate) struct ResultSize {
+    bytes: usize,
+}
+
+impl ResultSize {
+    /// Counts one more result. The first one exists already and may have any size that a value can have.
+    pub(crate) fn add(&mut self, value: Datum) -> Result<Datum, ValueError> {
+        if matches!(value, Datum::Text(_) | Datum::Bytea(_) | Datum::Array(_)) {
+            check_value(&value)?;
+            let is_first = self.bytes == 0;
+            self.bytes += value_bytes(&value);
+            if !is_first {
+                check_result(self.bytes)?;
+                check_column(self.bytes)?;
+            }
+        }
+        Ok(value)
+    }
+}
