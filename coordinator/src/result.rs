@@ -1,5 +1,7 @@
 //! What executing a statement gives to the wire.
 
+pub mod buffer;
+
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;

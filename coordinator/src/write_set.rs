@@ -7,6 +7,7 @@ use catalog::objects::PartitionMap;
 use common::error::Report;
 use common::ids::{Oid, PartitionId, RelationId, WorkerId};
 use partition::bounds::Bounds;
+use query::memory::Reservation;
 use rpc::worker_api::{PartitionRef, PartitionWrites, Precondition, RowWrite};
 
 use crate::foreign_keys::RowEvent;
@@ -37,13 +38,16 @@ pub struct WriteSet {
     rows: usize,
     /// What foreign keys must know of the rows.
     events: Vec<RowEvent>,
+    /// Of a set that has grown large: see [`Self::reserve`].
+    memory: Option<Reservation>,
 }
 
 impl WriteSet {
     /// Adds one row's change.
     pub fn add(&mut self, to: Destination<'_>, key: Bytes, row: Option<Bytes>, precondition: Precondition) {
         let (worker, partition) = to.route(&key);
-        self.bytes += key.len() + row.as_ref().map_or(0, Bytes::len) + PER_WRITE_BYTES;
+        let write = RowWrite { key, row, precondition };
+        self.bytes += bytes_of(&write);
         self.rows += 1;
         self.by_worker
             .entry(worker)
@@ -51,7 +55,7 @@ impl WriteSet {
             .entry((to.relation, partition.id))
             .or_insert_with(|| PartitionWrites { relation: to.relation, partition, writes: Vec::new(), constraint: to.constraint })
             .writes
-            .push(RowWrite { key, row, precondition });
+            .push(write);
     }
 
     /// Notes a row that foreign keys must know of.
@@ -67,6 +71,44 @@ impl WriteSet {
     /// Memory that it takes, roughly.
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Reserves the memory that it takes now, for a set that cannot be sent as it grows.
+    pub fn reserve(&mut self) -> Result<(), Report> {
+        if self.bytes < UNRESERVED_BYTES_MAX {
+            return Ok(());
+        }
+        self.memory.get_or_insert_with(|| Reservation::new("the rows to write")).resize(self.bytes)
+    }
+
+    /// Takes out the first writes of a set that is too large for one request; `None`: what is left fits. The events go with the last writes.
+    pub fn take_piece(&mut self) -> Option<Self> {
+        if self.bytes <= REQUEST_BYTES_MAX {
+            return None;
+        }
+        let mut piece = Self::default();
+        for (worker, parts) in &mut self.by_worker {
+            for (id, part) in parts.iter_mut() {
+                let mut count = 0;
+                while count < part.writes.len() && piece.bytes < REQUEST_BYTES_MAX {
+                    piece.bytes += bytes_of(&part.writes[count]);
+                    count += 1;
+                }
+                if count > 0 {
+                    let writes = part.writes.drain(..count).collect();
+                    piece.by_worker.entry(*worker).or_default().insert(*id, PartitionWrites { writes, ..*part });
+                    piece.rows += count;
+                }
+            }
+            parts.retain(|_, part| !part.writes.is_empty());
+        }
+        self.by_worker.retain(|_, parts| !parts.is_empty());
+        self.bytes -= piece.bytes;
+        self.rows -= piece.rows;
+        if self.is_empty() {
+            piece.events = self.take_events();
+        }
+        Some(piece)
     }
 
     /// Changes of rows, index entries included.
@@ -88,6 +130,7 @@ impl WriteSet {
     pub fn take(&mut self) -> Vec<(WorkerId, Vec<PartitionWrites>)> {
         self.bytes = 0;
         self.rows = 0;
+        self.memory = None;
         let in_order = |mut part: PartitionWrites| {
             if part.writes.len() >= SORTED_FROM {
                 part.writes.sort_by(|a, b| a.key.cmp(&b.key));
@@ -103,6 +146,14 @@ impl WriteSet {
 const SORTED_FROM: usize = 64;
 /// What a write takes beside its key and row.
 const PER_WRITE_BYTES: usize = 96;
+/// A smaller set is not worth a reservation.
+const UNRESERVED_BYTES_MAX: usize = 256 << 10;
+/// What one request carries, but for its last row: well below the largest message between nodes, and the largest frame of the log.
+const REQUEST_BYTES_MAX: usize = 32 << 20;
+
+fn bytes_of(write: &RowWrite) -> usize {
+    write.key.len() + write.row.as_ref().map_or(0, Bytes::len) + PER_WRITE_BYTES
+}
 
 /// A write that a worker refused, found again in the request that was sent.
 #[derive(Clone, Debug)]

@@ -1,14 +1,12 @@
-//! The batches of a cursor that it may show again: the newest in memory, older ones in a temporary file.
+//! The batches of a cursor that it may show again: the newest in memory, older ones in a spill file.
 
 use std::collections::VecDeque;
-use std::fs::File;
-use std::io::{Cursor as Bytes, Read, Seek, SeekFrom, Write};
 
 use arrow::array::RecordBatch;
-use arrow::ipc::reader::StreamReader;
-use arrow::ipc::writer::StreamWriter;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use query::batch_sizes::{compacted, total_bytes};
+use query::memory::{Extent, Reservation, SpillFile};
 
 use super::scroll::Scroll;
 
@@ -19,7 +17,7 @@ const FILE_BYTES_MAX: u64 = 8 << 30;
 
 enum Place {
     Memory(RecordBatch),
-    File { offset: u64, bytes: usize },
+    File(Extent),
 }
 
 struct Kept {
@@ -33,9 +31,13 @@ struct Kept {
 pub(super) struct KeptBatches {
     batches: VecDeque<Kept>,
     arrived: u64,
+    /// Of all batches, and of those in memory.
+    bytes: usize,
     memory_bytes: usize,
-    file: Option<File>,
-    file_bytes: u64,
+    memory: Reservation,
+    /// So many batches at the front are in the file.
+    spilled: usize,
+    file: SpillFile,
     /// A batch that was read from the file, with the number of its first row.
     loaded: Option<(u64, RecordBatch)>,
     keeps_all: bool,
@@ -44,7 +46,17 @@ pub(super) struct KeptBatches {
 impl KeptBatches {
     /// None yet; so many rows came before.
     pub(super) fn new(passed: u64) -> Self {
-        Self { batches: VecDeque::new(), arrived: passed, memory_bytes: 0, file: None, file_bytes: 0, loaded: None, keeps_all: false }
+        Self {
+            batches: VecDeque::new(),
+            arrived: passed,
+            bytes: 0,
+            memory_bytes: 0,
+            memory: Reservation::spillable("a cursor"),
+            spilled: 0,
+            file: SpillFile::default(),
+            loaded: None,
+            keeps_all: false,
+        }
     }
 
     /// How many rows have arrived.
@@ -64,21 +76,31 @@ impl KeptBatches {
 
     /// Adds a batch; the cursor stands on row `at`.
     pub(super) fn push(&mut self, batch: RecordBatch, scroll: Scroll, at: u64) -> Result<(), Report> {
-        let (rows, bytes) = (batch.num_rows() as u64, batch.get_array_memory_size());
+        let batch = compacted(batch).map_err(|e| query::errors::report(&e))?;
+        let (rows, bytes) = (batch.num_rows() as u64, total_bytes(&batch));
         self.batches.push_back(Kept { first: self.arrived + 1, rows, bytes, place: Place::Memory(batch) });
         self.arrived += rows;
+        self.bytes += bytes;
         self.memory_bytes += bytes;
         if self.keeps_all || scroll == Scroll::Always {
             return self.spill();
         }
         // Rows behind the cursor go; what lies ahead of it stays.
         while self.batches.len() > 1 && self.batches.front().is_some_and(|kept| kept.first + kept.rows <= at.max(1)) {
-            if scroll == Scroll::WhileKept && self.memory_bytes <= MEMORY_BYTES {
+            if scroll == Scroll::WhileKept && self.bytes <= MEMORY_BYTES {
                 break;
             }
             if let Some(kept) = self.batches.pop_front() {
-                self.memory_bytes -= kept.bytes;
+                self.bytes -= kept.bytes;
+                match kept.place {
+                    Place::Memory(_) => self.memory_bytes -= kept.bytes,
+                    Place::File(_) => self.spilled -= 1,
+                }
             }
+        }
+        // What was spilled is dropped with the file only.
+        if self.spilled == 0 && self.file.size() > 0 {
+            self.file = SpillFile::default();
         }
         self.spill()
     }
@@ -90,10 +112,10 @@ impl KeptBatches {
         let (first, offset) = (kept.first, usize::try_from(row - kept.first).unwrap_or(usize::MAX));
         let batch = match &kept.place {
             Place::Memory(batch) => batch.clone(),
-            Place::File { offset, bytes } => match &self.loaded {
+            Place::File(extent) => match &self.loaded {
                 Some((loaded, batch)) if *loaded == first => batch.clone(),
                 _ => {
-                    let batch = self.read(*offset, *bytes)?;
+                    let batch = self.file.read_batch(*extent)?;
                     self.loaded = Some((first, batch.clone()));
                     batch
                 }
@@ -102,58 +124,23 @@ impl KeptBatches {
         Ok((batch, offset))
     }
 
-    /// Puts the oldest batches into the file until there is room in memory again; the newest stays.
+    /// Puts the oldest batches into the file until the rest is within the cursor's limit and the budget; the newest stays.
     fn spill(&mut self) -> Result<(), Report> {
-        let mut at = 0;
-        while self.memory_bytes > MEMORY_BYTES && at + 1 < self.batches.len() {
-            if let Place::Memory(batch) = &self.batches[at].place {
-                let encoded = encode(batch)?;
-                let offset = self.write(&encoded)?;
-                let kept = &mut self.batches[at];
-                self.memory_bytes -= kept.bytes;
-                kept.place = Place::File { offset, bytes: encoded.len() };
+        let mut older = self.batches.len().saturating_sub(self.spilled + 1);
+        while (self.memory_bytes > MEMORY_BYTES || self.memory.resize(self.memory_bytes).is_err()) && older > 0 {
+            let kept = &mut self.batches[self.spilled];
+            if self.file.size() + kept.bytes as u64 > FILE_BYTES_MAX {
+                return Err(Report::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, "the rows of a cursor take too much space")
+                    .with_detail(format!("The limit is {FILE_BYTES_MAX} bytes."))
+                    .with_hint("Declare it with NO SCROLL and without HOLD."));
             }
-            at += 1;
+            if let Place::Memory(batch) = &kept.place {
+                kept.place = Place::File(self.file.append_batch(batch)?);
+                self.memory_bytes -= kept.bytes;
+            }
+            self.spilled += 1;
+            older -= 1;
         }
         Ok(())
     }
-
-    fn write(&mut self, encoded: &[u8]) -> Result<u64, Report> {
-        if self.file_bytes + encoded.len() as u64 > FILE_BYTES_MAX {
-            return Err(Report::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, "the rows of a cursor take too much space")
-                .with_detail(format!("The limit is {FILE_BYTES_MAX} bytes."))
-                .with_hint("Declare it with NO SCROLL and without HOLD."));
-        }
-        if self.file.is_none() {
-            self.file = Some(tempfile::tempfile().map_err(|e| failed(&e))?);
-        }
-        let Some(file) = &mut self.file else { return Err(Report::internal("a cursor has no file")) };
-        let offset = self.file_bytes;
-        file.seek(SeekFrom::Start(offset)).and_then(|_| file.write_all(encoded)).map_err(|e| failed(&e))?;
-        self.file_bytes += encoded.len() as u64;
-        Ok(offset)
-    }
-
-    fn read(&mut self, offset: u64, bytes: usize) -> Result<RecordBatch, Report> {
-        let Some(file) = &mut self.file else { return Err(Report::internal("a cursor has no file")) };
-        let mut encoded = vec![0; bytes];
-        file.seek(SeekFrom::Start(offset)).and_then(|_| file.read_exact(&mut encoded)).map_err(|e| failed(&e))?;
-        let mut reader = StreamReader::try_new(Bytes::new(encoded), None).map_err(|e| failed(&e))?;
-        match reader.next() {
-            Some(batch) => batch.map_err(|e| failed(&e)),
-            None => Err(Report::internal("a batch of a cursor is empty")),
-        }
-    }
-}
-
-fn encode(batch: &RecordBatch) -> Result<Vec<u8>, Report> {
-    let mut encoded = Vec::new();
-    let mut writer = StreamWriter::try_new(&mut encoded, batch.schema_ref()).map_err(|e| failed(&e))?;
-    writer.write(batch).and_then(|()| writer.finish()).map_err(|e| failed(&e))?;
-    drop(writer);
-    Ok(encoded)
-}
-
-fn failed(error: &dyn std::error::Error) -> Report {
-    Report::new(SqlState::IO_ERROR, format!("could not keep the rows of a cursor: {error}"))
 }

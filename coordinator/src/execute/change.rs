@@ -3,58 +3,42 @@
 //! The plan finds the rows at a snapshot: key, version, old and (for UPDATE) new columns. Then all keys are locked; the owners answer the newest rows. When
 //! every row still has the version that the plan saw, the changes are written and committed. When one does not, the locks are kept and the
 //! plan runs again at a new snapshot: rows already locked cannot change any more, so this ends, and the statement as a whole sees one
-//! snapshot.
+//! snapshot. The number of rows is limited by the memory that their keys take ([`found_rows`]).
+
+pub mod found_rows;
 
 use std::sync::Arc;
 
-use arrow::array::{Array, AsArray, RecordBatch};
-use arrow::datatypes::{UInt32Type, UInt64Type};
+use arrow::array::RecordBatch;
 use bytes::Bytes;
 use common::columns;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
-use common::ids::{Oid, Timestamp};
-use common::sqlstate::SqlState;
+use common::ids::Oid;
 use common::types::SqlType;
 use datafusion::logical_expr::LogicalPlan;
 use futures::StreamExt;
-use rpc::worker_api::{FoundRow, LockMode, Precondition};
+use rpc::worker_api::{LockMode, Precondition};
 use sql::bound::{BoundDelete, BoundReturning, BoundUpdate, ROW_IDENTITY, ViewCheck};
 
 use crate::execute::given::Given;
-use crate::execute::insert::{Added, RowIds, WRITE_SET_BYTES_MAX, add_row, finished};
-use crate::execute::lock_rows::lock_tree_rows;
+use crate::execute::insert::{Added, RowIds, WRITE_SET_BYTES_MAX, add_row, finished, send};
 use crate::execute::parts::visible_types;
-use crate::execute::query::{run_plan, statement_context};
-use crate::execute::returning::Returning;
+use crate::execute::query::statement_context;
+use crate::execute::returning::{Outcome, Returned, Returning};
 use crate::isolation::concurrent_change;
 use crate::prepared::Prepared;
-use crate::result::StatementResult;
+use crate::result::{Rows, StatementResult};
 use crate::session::Session;
 use crate::target_table::TargetTable;
 use crate::target_tree::{Member, TargetTree};
 use crate::transaction::{Committed, Transaction};
 use crate::triggers::{delete_row, update_row};
 use crate::write_set::{Refusal, WriteSet};
+use found_rows::{FoundRows, RowToChange};
 
 /// How often a statement follows rows that others change before it gives up.
 const ATTEMPTS_MAX: u32 = 100;
-/// Memory that the rows of one UPDATE or DELETE may take.
-const ROWS_BYTES_MAX: usize = 512 << 20;
-
-/// A row that the plan found.
-pub struct Found {
-    pub key: Bytes,
-    pub version: Timestamp,
-    /// The table that it is in.
-    pub table: Oid,
-    /// New visible columns; empty for DELETE.
-    new: Vec<Datum>,
-    /// It gets other values in a unique key, or is deleted.
-    loses_key: bool,
-    /// Columns of FROM or USING items that RETURNING names.
-    from: Vec<Datum>,
-}
 
 /// An UPDATE or DELETE of one table, and of those that inherit from it.
 pub struct Change<'a> {
@@ -114,11 +98,6 @@ impl<'a> Change<'a> {
         Ok(Self { targets, source, is_update: assigned.is_some(), assigned_keys, visible, from, returning })
     }
 
-    /// How it locks the rows that it has found: others may go on to reference those that keep their keys.
-    pub fn lock_mode(rows: &[Found]) -> LockMode {
-        if rows.iter().any(|row| row.loses_key) { LockMode::ForUpdate } else { LockMode::ForNoKeyUpdate }
-    }
-
     async fn run(&self, session: &mut Session, prepared: &Arc<Prepared>, parameters: &[Datum]) -> Result<StatementResult, Report> {
         let verb = if self.is_update { "UPDATE" } else { "DELETE" };
         let coordinator = Arc::clone(&session.coordinator);
@@ -128,12 +107,13 @@ impl<'a> Change<'a> {
             if let Some(own) = &own {
                 Arc::make_mut(&mut context).read.own = Some(own.reading());
             }
-            let rows = self.find(session, prepared, &context, parameters).await?;
+            let given = Given::new(context, &prepared.bound.parameters, parameters);
+            let (rows, mode) = self.find(session, &given, |_, _| Ok(true)).await?;
             if rows.is_empty() {
                 if let Some(own) = own {
                     own.abort().await;
                 }
-                return Ok(finished(format!("{verb} 0"), prepared, self.returning.is_some(), Vec::new()));
+                return Ok(finished(format!("{verb} 0"), prepared, self.returning.is_some(), Rows::Values(Vec::new())));
             }
             let wait = session.lock_wait();
             let keeps_snapshot = session.transaction.snapshot().is_some();
@@ -146,142 +126,93 @@ impl<'a> Change<'a> {
                     own.as_mut().expect("it was set above")
                 }
             };
-            let keys = rows.iter().map(|row| (row.table, row.key.clone())).collect();
-            let locked = lock_tree_rows(transaction, &self.targets, keys, Self::lock_mode(&rows), wait).await?;
-            let is_changed = |(row, found): &(&Found, &Option<FoundRow>)| found.as_ref().is_none_or(|f| f.version != row.version);
-            match rows.iter().zip(&locked).find(is_changed) {
-                Some((_, found)) if keeps_snapshot => return Err(concurrent_change(found.is_none())),
-                Some(_) => continue,
-                None => {}
+            let mut locked = match rows.lock(transaction, &self.targets, mode, wait).await? {
+                Ok(locked) => locked,
+                Err(stale) if keeps_snapshot => return Err(concurrent_change(stale.is_deleted)),
+                Err(_) => continue,
+            };
+            let (mut writes, mut returned) = (WriteSet::default(), Returned::new(self.returning.as_ref(), &given));
+            while let Some(row) = locked.next_row()? {
+                self.add(session, row, &mut writes, &mut returned).await?;
+                if writes.bytes() >= WRITE_SET_BYTES_MAX {
+                    let refusal = send(session, own.as_mut(), self.targets.version(), &mut writes).await?;
+                    self.refused(session, refusal)?;
+                }
             }
-            let mut writes = WriteSet::default();
-            let changed = self.write(session, own.as_mut(), rows, locked, parameters, &mut writes).await?;
-            let count = changed.len();
-            let mut returned: Vec<Vec<Datum>> = changed.into_iter().flatten().collect();
-            if let Some(returning) = &self.returning {
-                let given = Given::new(context, &prepared.bound.parameters, parameters);
-                returned = returning.finish(session, &given, returned).await?;
-            }
+            let Outcome { count, rows } = returned.finish(session).await?;
             self.commit(session, own, &mut writes).await?;
-            return Ok(finished(format!("{verb} {count}"), prepared, self.returning.is_some(), returned));
+            return Ok(finished(format!("{verb} {count}"), prepared, self.returning.is_some(), rows));
         }
         Err(concurrent_change(false))
     }
 
-    /// The rows that it changes.
+    /// The rows that it changes, of those that `wanted` says yes to, and how they are locked: others may go on to reference rows that keep their keys.
+    ///
+    /// Each comes with its new visible columns, if it is updated, and then the columns of FROM or USING items that RETURNING names.
     pub async fn find(
         &self,
         session: &mut Session,
-        prepared: &Prepared,
-        context: &Arc<query::context::StatementContext>,
-        parameters: &[Datum],
-    ) -> Result<Vec<Found>, Report> {
-        let mut stream = run_plan(session, context, self.source, &prepared.bound.parameters, parameters).await?;
-        let (mut rows, mut bytes) = (Vec::new(), 0);
-        while let Some(batch) = stream.next().await {
+        given: &Given<'_>,
+        mut wanted: impl FnMut(Oid, &Bytes) -> Result<bool, Report>,
+    ) -> Result<(FoundRows, LockMode), Report> {
+        let mut batches = given.batches(session, self.source).await?;
+        let new: &[SqlType] = if self.is_update { &self.visible } else { &[] };
+        let mut rows = FoundRows::new([new, &self.from].concat());
+        let mut loses_key = !self.is_update;
+        while let Some(batch) = batches.next().await {
             let batch = batch?;
-            bytes += batch.get_array_memory_size();
-            if bytes > ROWS_BYTES_MAX {
-                return Err(Report::new(SqlState::OUT_OF_MEMORY, "out of memory")
-                    .with_detail(format!("The rows that the statement changes take more than {ROWS_BYTES_MAX} bytes.")));
-            }
-            self.read(&batch, &mut rows)?;
+            rows.add(&batch, ROW_IDENTITY + self.visible.len(), |row, table, key| {
+                let is_wanted = wanted(table, key)?;
+                loses_key = loses_key || (is_wanted && self.changes_key(&batch, row, table)?);
+                Ok(is_wanted)
+            })?;
         }
-        Ok(rows)
+        Ok((rows, if loses_key { LockMode::ForUpdate } else { LockMode::ForNoKeyUpdate }))
     }
 
-    fn read(&self, batch: &RecordBatch, rows: &mut Vec<Found>) -> Result<(), Report> {
-        let keys = batch.column(0).as_binary_opt::<i32>().ok_or_else(|| Report::internal("a change's plan gives no row keys"))?;
-        let versions =
-            batch.column(1).as_primitive_opt::<UInt64Type>().ok_or_else(|| Report::internal("a change's plan gives no row versions"))?;
-        let tables =
-            batch.column(2).as_primitive_opt::<UInt32Type>().ok_or_else(|| Report::internal("a change's plan does not tell the tables"))?;
-        let width = self.visible.len();
-        let new_at = ROW_IDENTITY + width;
-        let from_at = if self.is_update { new_at + width } else { new_at };
-        let cells = |start: usize, types: &[SqlType], row: usize| -> Result<Vec<Datum>, Report> {
-            let one = |(i, ty): (usize, &SqlType)| columns::cell(batch.column(start + i), row, *ty).map_err(|e| e.report());
-            types.iter().enumerate().map(one).collect()
-        };
-        for row in 0..batch.num_rows() {
-            // An outer join may give rows without a target.
-            if keys.is_null(row) {
-                continue;
-            }
-            let new = if self.is_update { cells(new_at, &self.visible, row)? } else { Vec::new() };
-            let mut loses_key = !self.is_update;
-            let table = Oid(tables.value(row));
-            for &at in &self.assigned_keys[self.targets.place(table)?] {
-                loses_key |= cells(ROW_IDENTITY + at, &self.visible[at..=at], row)?[0] != new[at];
-            }
-            rows.push(Found {
-                key: Bytes::copy_from_slice(keys.value(row)),
-                version: Timestamp(versions.value(row)),
-                table,
-                new,
-                loses_key,
-                from: cells(from_at, &self.from, row)?,
-            });
-        }
-        Ok(())
-    }
-
-    async fn write(
-        &self,
-        session: &mut Session,
-        mut own: Option<&mut Transaction>,
-        rows: Vec<Found>,
-        locked: Vec<Option<FoundRow>>,
-        parameters: &[Datum],
-        writes: &mut WriteSet,
-    ) -> Result<Vec<Option<Vec<Datum>>>, Report> {
-        let mut changed = Vec::new();
-        for (row, found) in rows.into_iter().zip(locked) {
-            let found = found.ok_or_else(|| Report::internal("a locked row has gone"))?;
-            changed.extend(self.add(session, row, &found, parameters, writes).await?);
-            if writes.bytes() >= WRITE_SET_BYTES_MAX {
-                let wait = session.lock_wait();
-                let refusal = match own.as_deref_mut() {
-                    Some(own) => own.write(self.targets.version(), writes, wait).await?,
-                    None => session.write(self.targets.version(), writes, wait).await?,
-                };
-                self.refused(session, refusal)?;
+    /// Whether a row of an UPDATE's plan gets other values in a unique key.
+    fn changes_key(&self, batch: &RecordBatch, row: usize, table: Oid) -> Result<bool, Report> {
+        for &at in &self.assigned_keys[self.targets.place(table)?] {
+            let cell = |column: usize| columns::cell(batch.column(ROW_IDENTITY + column), row, self.visible[at]).map_err(|e| e.report());
+            if cell(at)? != cell(self.visible.len() + at)? {
+                return Ok(true);
             }
         }
-        Ok(changed)
+        Ok(false)
     }
 
-    /// Adds the change of one locked row, unless a trigger leaves it as it is; gives its row of RETURNING, if there is one.
+    /// Adds the change of one locked row, unless a trigger leaves it as it is.
     pub async fn add(
         &self,
         session: &mut Session,
-        mut row: Found,
-        found: &FoundRow,
-        parameters: &[Datum],
+        row: RowToChange,
         writes: &mut WriteSet,
-    ) -> Result<Option<Option<Vec<Datum>>>, Report> {
+        returned: &mut Returned<'_>,
+    ) -> Result<(), Report> {
         let member = self.targets.member(row.table)?;
         let target = &member.target;
-        let old = target.decode(&found.row)?;
+        let old = target.decode(&row.old)?;
+        let mut new = row.values;
+        let mut from = new.split_off(new.len().saturating_sub(self.from.len()));
         let shown = if self.is_update {
-            let Some(written) = write_changed(session, &self.targets, member, (row.key, &old, row.new), writes).await? else {
-                return Ok(None);
+            let Some(written) = write_changed(session, &self.targets, member, (row.key, &old, new), writes).await? else {
+                return Ok(());
             };
             // The last of them tells the table.
             if written.table != row.table
-                && let Some(table) = row.from.last_mut()
+                && let Some(table) = from.last_mut()
             {
                 *table = Datum::Oid(written.table.0);
             }
             written.row
         } else {
             if !delete_row(session, target, &old).await? {
-                return Ok(None);
+                return Ok(());
             }
             target.add_delete(writes, row.key, &old, Precondition::None)?;
             member.shown(target.visible_of(&old))
         };
-        self.returning.as_ref().map(|returning| returning.row(&shown, &row.from, parameters)).transpose().map(Some)
+        returned.add(session, &shown, &from).await
     }
 
     async fn commit(&self, session: &mut Session, own: Option<Transaction>, writes: &mut WriteSet) -> Result<(), Report> {

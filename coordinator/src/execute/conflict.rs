@@ -1,6 +1,6 @@
 //! INSERT … ON CONFLICT.
 //!
-//! When the table's own key is the only thing that can collide, all proposed keys are locked first: the owners answer which rows exist, and nobody can add or
+//! When the table's own key is the only thing that can collide, the proposed keys (of a large statement, many at a time) are locked first: the owners answer which rows exist, and nobody can add or
 //! remove one before the commit. With further unique indexes each row is looked at in turn: what the statement names ([`crate::unique_keys`]) decides
 //! whether the row is there already, and all other keys may then refuse it as they refuse any new row.
 
@@ -15,12 +15,18 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::LogicalPlan;
 use functions::context::SessionSettings;
+use functions::sizes::row_bytes;
+use futures::StreamExt;
+use query::memory::{Reservation, batch_bytes};
 use rpc::worker_api::{LockMode, LockWait, Precondition};
 use sql::bound::{ConflictAction, OnConflict};
 
 use crate::execute::given::Given;
-use crate::execute::insert::RowIds;
+use crate::execute::insert::{RowIds, WRITE_SET_BYTES_MAX, send};
 use crate::execute::lock_rows::lock_rows;
+use crate::execute::query::batch_rows;
+use crate::execute::returning::{Outcome, Returned};
+use crate::result::ResultStream;
 use crate::session::Session;
 use crate::target_table::TargetTable;
 use crate::transaction::{Committed, Transaction};
@@ -31,9 +37,39 @@ use query::row_expression::RowExpression;
 
 /// How often a row is tried when the row that it collides with comes and goes.
 const ATTEMPTS_MAX: u32 = 100;
+/// The proposed rows that are locked together take so many batches.
+const BATCHES_AT_ONCE: usize = 8;
+/// An entry of [`Touched`] beside its key.
+const TOUCHED_ROW_BYTES: usize = 64;
 
 /// The rows that a statement has written, by table and key: it changes none of them again.
-pub type Touched = HashSet<(Oid, Bytes)>;
+#[derive(Default)]
+pub struct Touched {
+    rows: HashSet<(Oid, Bytes)>,
+    memory: Option<Reservation>,
+}
+
+impl Touched {
+    /// Notes a row; `false`: it was noted before.
+    pub fn insert(&mut self, row: (Oid, Bytes)) -> Result<bool, Report> {
+        self.memory.get_or_insert_with(|| Reservation::new("the keys of the changed rows")).grow(TOUCHED_ROW_BYTES + row.1.len())?;
+        Ok(self.rows.insert(row))
+    }
+
+    fn contains(&self, row: &(Oid, Bytes)) -> bool {
+        self.rows.contains(row)
+    }
+
+    /// The rows so far, for [`Self::restore`].
+    pub fn save(&self) -> HashSet<(Oid, Bytes)> {
+        self.rows.clone()
+    }
+
+    /// Forgets the rows that were noted since.
+    pub fn restore(&mut self, saved: &HashSet<(Oid, Bytes)>) {
+        self.rows.clone_from(saved);
+    }
+}
 
 /// What is proposed.
 pub struct Proposed<'a> {
@@ -54,38 +90,76 @@ struct Update {
     plan: Option<Box<LogicalPlan>>,
 }
 
-/// Inserts the visible rows; answers the rows that were inserted or updated, as they are now.
-pub async fn insert(session: &mut Session, proposed: &Proposed<'_>, rows: Vec<Vec<Datum>>) -> Result<Vec<Vec<Datum>>, Report> {
-    let coordinator = Arc::clone(&session.coordinator);
+/// Inserts the visible rows of a plan; `returned` is given those that were inserted or updated, as they are now.
+pub async fn insert(
+    session: &mut Session,
+    proposed: &Proposed<'_>,
+    mut source: ResultStream,
+    returned: Returned<'_>,
+) -> Result<Outcome, Report> {
+    let first = next_rows(&mut source, proposed.types).await?;
     let mut own = None;
     if !session.transaction.is_open() {
-        own = Some(Transaction::begin(&coordinator).await?);
+        own = Some(Transaction::begin(&session.coordinator).await?);
     }
-    let mut writes = WriteSet::default();
-    let result = proposed.add(session, own.as_mut(), rows, (&mut writes, &mut Touched::new())).await;
-    let version = proposed.target.version;
-    let wait = session.lock_wait();
-    let refusal = match (result, own) {
-        (Ok(written), Some(own)) => match own.commit(version, &mut writes, wait).await? {
-            Committed::At(at) => {
-                session.last_commit = session.last_commit.max(at);
-                return Ok(written);
-            }
-            Committed::Refused(refusal) => refusal,
-        },
-        (Ok(written), None) => match session.write(version, &mut writes, wait).await? {
-            None => return Ok(written),
-            Some(refusal) => refusal,
-        },
-        (Err(error), own) => {
+    let (outcome, mut writes) = match add_all(session, own.as_mut(), proposed, (first, source), returned).await {
+        Ok(added) => added,
+        Err(error) => {
             if let Some(own) = own {
                 own.abort().await;
             }
             return Err(error);
         }
     };
-    proposed.refused(session, Some(refusal))?;
-    Ok(Vec::new())
+    let (version, wait) = (proposed.target.version, session.lock_wait());
+    let refusal = match own {
+        Some(own) => match own.commit(version, &mut writes, wait).await? {
+            Committed::At(at) => {
+                session.last_commit = session.last_commit.max(at);
+                None
+            }
+            Committed::Refused(refusal) => Some(refusal),
+        },
+        None => session.write(version, &mut writes, wait).await?,
+    };
+    proposed.refused(session, refusal)?;
+    Ok(outcome)
+}
+
+/// The next rows that are locked together, and whether they are the last.
+async fn next_rows(source: &mut ResultStream, types: &[SqlType]) -> Result<(Vec<Vec<Datum>>, bool), Report> {
+    let (mut rows, mut bytes) = (Vec::new(), 0);
+    while bytes < BATCHES_AT_ONCE * batch_bytes() {
+        let Some(batch) = source.next().await else { return Ok((rows, true)) };
+        let before = rows.len();
+        batch_rows(&batch?, types, &mut rows)?;
+        bytes += rows[before..].iter().map(|row| row_bytes(row)).sum::<usize>();
+    }
+    Ok((rows, false))
+}
+
+/// Adds some rows at a time, and writes them before the next are looked at, which may collide with them. Gives the writes that are left.
+async fn add_all(
+    session: &mut Session,
+    mut own: Option<&mut Transaction>,
+    proposed: &Proposed<'_>,
+    ((mut rows, mut is_last), mut source): ((Vec<Vec<Datum>>, bool), ResultStream),
+    mut returned: Returned<'_>,
+) -> Result<(Outcome, WriteSet), Report> {
+    let (mut writes, mut touched) = (WriteSet::default(), Touched::default());
+    loop {
+        for visible in proposed.add(session, own.as_deref_mut(), rows, (&mut writes, &mut touched)).await? {
+            returned.add(session, &visible, &[]).await?;
+        }
+        if !is_last || writes.bytes() >= WRITE_SET_BYTES_MAX {
+            let refusal = send(session, own.as_deref_mut(), proposed.target.version, &mut writes).await?;
+            proposed.refused(session, refusal)?;
+        }
+        if is_last {
+            return Ok((returned.finish(session).await?, writes));
+        }
+        (rows, is_last) = next_rows(&mut source, proposed.types).await?;
+    }
 }
 
 impl Proposed<'_> {
@@ -162,7 +236,7 @@ impl Proposed<'_> {
             }
             match (existing, update) {
                 (None, _) if inserted.insert(key.clone()) => {
-                    touched.insert(row);
+                    touched.insert(row)?;
                     written.push(self.target.visible_of(&stored));
                     self.target.add_insert(writes, key, &stored)?;
                 }
@@ -170,13 +244,14 @@ impl Proposed<'_> {
                 (Some(found), Some(update)) if !touched.contains(&row) => {
                     let old = self.target.decode(&found.row)?;
                     if let Some(new) = self.updated(session, update, &old, &stored).await? {
-                        touched.insert(row);
+                        touched.insert(row)?;
                         written.push(self.target.visible_of(&new));
                         self.target.add_update(writes, key, &old, &new, Precondition::None)?;
                     }
                 }
                 (_, Some(_)) => return Err(second_time()),
             }
+            writes.reserve()?;
         }
         Ok(written)
     }
@@ -249,7 +324,7 @@ impl Proposed<'_> {
                 let refusal = transaction.write(version, &mut writes, wait).await?;
                 self.refused(session, refusal)?;
                 session.row_events.append(&mut writes.take_events());
-                touched.insert((table, key));
+                touched.insert((table, key))?;
                 return Ok(Some(self.target.visible_of(&stored)));
             };
             let bound = session.transaction.bound();
@@ -267,7 +342,7 @@ impl Proposed<'_> {
             let Some(update) = update else { return Ok(None) };
             let old = self.target.decode(&found.row)?;
             let Some(new) = self.updated(session, update, &old, &stored).await? else { return Ok(None) };
-            touched.insert((table, existing.clone()));
+            touched.insert((table, existing.clone()))?;
             let mut writes = WriteSet::default();
             self.target.add_update(&mut writes, existing, &old, &new, Precondition::None)?;
             let refusal = match own.as_deref_mut() {

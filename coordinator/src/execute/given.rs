@@ -3,22 +3,26 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use arrow::record_batch::{RecordBatch, RecordBatchOptions};
-use common::columns::array_from;
+use arrow::record_batch::RecordBatch;
 use common::datum::Datum;
-use common::error::{Report, SqlError};
+use common::error::Report;
 use common::types::SqlType;
 use datafusion::datasource::{MemTable, provider_as_source};
 use datafusion::logical_expr::{LogicalPlan, TableSource};
+use functions::sizes::row_bytes;
+use futures::StreamExt;
+use query::batch_sizes::total_bytes;
 use query::context::StatementContext;
+use query::memory::{Reservation, batch_bytes};
 use sql::bound::WRITTEN_ROWS;
 use sql::given_rows::{fill_in, schema_of};
 
-use crate::execute::query::{collect_rows, run_plan};
+use crate::execute::query::{batch_rows, run_plan};
+use crate::result::buffer::batch_of;
+use crate::result::{ResultStream, Rows};
 use crate::session::Session;
 
-/// Memory that the rows of one plan over given rows may take.
-const ROWS_BYTES_MAX: usize = 512 << 20;
+const PURPOSE: &str = "the rows of a statement";
 
 /// What the plans of one statement read besides tables: its snapshot, the rows of its parts, its parameters.
 pub struct Given<'a> {
@@ -26,18 +30,41 @@ pub struct Given<'a> {
     pub parameter_types: &'a [SqlType],
     pub parameters: &'a [Datum],
     parts: HashMap<String, Arc<dyn TableSource>>,
+    /// For the rows that the statement keeps in memory until it ends.
+    memory: Reservation,
 }
 
 impl<'a> Given<'a> {
     /// Nothing but the snapshot and the parameters.
     pub fn new(context: Arc<StatementContext>, parameter_types: &'a [SqlType], parameters: &'a [Datum]) -> Self {
-        Self { context, parameter_types, parameters, parts: HashMap::new() }
+        Self { context, parameter_types, parameters, parts: HashMap::new(), memory: Reservation::new(PURPOSE) }
     }
 
     /// Adds the rows of a part.
     pub fn add(&mut self, name: &str, types: &[SqlType], rows: &[Vec<Datum>]) -> Result<(), Report> {
         self.parts.insert(name.to_owned(), source_of(types, rows)?);
         Ok(())
+    }
+
+    /// Adds the rows of a part, as [`crate::result::buffer::RowBuffer`] gives them.
+    pub async fn add_rows(&mut self, name: &str, types: &[SqlType], rows: Rows) -> Result<(), Report> {
+        let mut stream = match rows {
+            Rows::Values(rows) => return self.add(name, types, &rows),
+            Rows::Batches(stream) => stream,
+            Rows::Stored(_) => return Err(Report::internal("a part of a statement gives stored rows")),
+        };
+        let mut batches = Vec::new();
+        while let Some(batch) = stream.next().await.transpose()? {
+            self.reserve(total_bytes(&batch))?;
+            batches.push(batch);
+        }
+        self.parts.insert(name.to_owned(), table_of(types, batches)?);
+        Ok(())
+    }
+
+    /// Reserves memory until the statement ends.
+    pub fn reserve(&self, bytes: usize) -> Result<(), Report> {
+        self.memory.grow(bytes)
     }
 
     /// The plan with the parts' rows in it.
@@ -48,11 +75,14 @@ impl<'a> Given<'a> {
         fill_in(plan, &self.parts).map_err(|e| query::errors::report(&e))
     }
 
+    /// Starts a plan.
+    pub async fn batches(&self, session: &mut Session, plan: &LogicalPlan) -> Result<ResultStream, Report> {
+        run_plan(session, &self.context, &self.fill(plan)?, self.parameter_types, self.parameters).await
+    }
+
     /// All rows of a plan, as values of these types.
     pub async fn rows(&self, session: &mut Session, plan: &LogicalPlan, types: &[SqlType]) -> Result<Vec<Vec<Datum>>, Report> {
-        let plan = self.fill(plan)?;
-        let stream = run_plan(session, &self.context, &plan, self.parameter_types, self.parameters).await?;
-        collect_rows(stream, types, ROWS_BYTES_MAX).await
+        reserved_rows(self.batches(session, plan).await?, types, &self.memory).await
     }
 
     /// The same for a plan over rows that are being written.
@@ -65,20 +95,35 @@ impl<'a> Given<'a> {
     ) -> Result<Vec<Vec<Datum>>, Report> {
         let source = HashMap::from([(WRITTEN_ROWS.to_owned(), source_of(written.0, written.1)?)]);
         let plan = fill_in(plan, &source).map_err(|e| query::errors::report(&e))?;
-        self.rows(session, &plan, types).await
+        reserved_rows(self.batches(session, &plan).await?, types, &Reservation::new(PURPOSE)).await
     }
+}
+
+async fn reserved_rows(mut batches: ResultStream, types: &[SqlType], memory: &Reservation) -> Result<Vec<Vec<Datum>>, Report> {
+    let mut rows = Vec::new();
+    while let Some(batch) = batches.next().await {
+        let before = rows.len();
+        batch_rows(&batch?, types, &mut rows)?;
+        memory.grow(rows[before..].iter().map(|row| row_bytes(row)).sum())?;
+    }
+    Ok(rows)
 }
 
 /// Rows as a plan reads them.
 pub fn source_of(types: &[SqlType], rows: &[Vec<Datum>]) -> Result<Arc<dyn TableSource>, Report> {
-    let schema = schema_of(types);
-    let mut arrays = Vec::with_capacity(types.len());
-    for (at, ty) in types.iter().enumerate() {
-        arrays.push(array_from(*ty, rows.iter().map(|row| &row[at])).map_err(|e| e.report())?);
+    let (mut batches, mut start, mut bytes) = (Vec::new(), 0, 0);
+    for (at, row) in rows.iter().enumerate() {
+        if bytes >= batch_bytes() {
+            batches.push(batch_of(types, &rows[start..at])?);
+            (start, bytes) = (at, 0);
+        }
+        bytes += row_bytes(row);
     }
-    let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
-    let batch = RecordBatch::try_new_with_options(Arc::clone(&schema), arrays, &options)
-        .map_err(|e| Report::internal(format!("given rows do not fit their types: {e}")))?;
-    let table = MemTable::try_new(schema, vec![vec![batch]]).map_err(|e| query::errors::report(&e))?;
+    batches.push(batch_of(types, &rows[start..])?);
+    table_of(types, batches)
+}
+
+fn table_of(types: &[SqlType], batches: Vec<RecordBatch>) -> Result<Arc<dyn TableSource>, Report> {
+    let table = MemTable::try_new(schema_of(types), vec![batches]).map_err(|e| query::errors::report(&e))?;
     Ok(provider_as_source(Arc::new(table)))
 }

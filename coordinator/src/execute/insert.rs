@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::Oid;
+use common::ids::{CatalogVersion, Oid};
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use futures::StreamExt;
@@ -14,7 +14,7 @@ use sql::bound::BoundInsert;
 use crate::execute::conflict::{self, Proposed};
 use crate::execute::given::Given;
 use crate::execute::query::{batch_rows, run_plan, statement_context};
-use crate::execute::returning::Returning;
+use crate::execute::returning::{Outcome, Returned, Returning};
 use crate::prepared::Prepared;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::Session;
@@ -85,6 +85,7 @@ pub async fn add_row(
     named: Vec<Datum>,
     writes: &mut WriteSet,
 ) -> Result<Option<Added>, Report> {
+    common::interrupt::tick();
     let member = targets.route(&named, session.settings.format())?;
     let target = &member.target;
     let Some(mut visible) = insert_row(session, target, member.placed(named)).await? else { return Ok(None) };
@@ -194,49 +195,54 @@ pub async fn execute(
     let context = statement_context(session, &prepared.view).await?;
     let given = Given::new(Arc::clone(&context), parameter_types, parameters);
     let mut source = run_plan(session, &context, &bound.source, parameter_types, parameters).await?;
-    let mut returned = Vec::new();
-    let count;
-    if let Some(on_conflict) = &bound.on_conflict {
-        let mut rows = Vec::new();
-        while let Some(batch) = source.next().await {
-            batch_rows(&batch?, &types, &mut rows)?;
-        }
+    let mut returned = Returned::new(returning.as_ref(), &given);
+    let Outcome { count, rows } = if let Some(on_conflict) = &bound.on_conflict {
         let proposed = Proposed { target, on_conflict, types: &types, given: &given, settings: &settings, is_routed: false };
-        let written = conflict::insert(session, &proposed, rows).await?;
-        count = written.len() as u64;
-        if let Some(returning) = &returning {
-            for visible in &written {
-                returned.push(returning.row(visible, &[], parameters)?);
-            }
-        }
-        if let Some(returning) = &returning {
-            returned = returning.finish(session, &given, returned).await?;
-        }
+        conflict::insert(session, &proposed, source, returned).await?
     } else {
         let mut writer = RowWriter::new(Arc::clone(&targets));
         while let Some(batch) = source.next().await {
             let mut rows = Vec::new();
             batch_rows(&batch?, &types, &mut rows)?;
             for visible in rows {
-                let added = writer.add(session, visible).await?;
-                if let (Some(returning), Some(added)) = (&returning, added) {
-                    returned.push(returning.row(&added.row, &added.given(&targets), parameters)?);
+                if let Some(added) = writer.add(session, visible).await? {
+                    returned.add(session, &added.row, &added.given(&targets)).await?;
                 }
             }
         }
-        // The subqueries of RETURNING read the snapshot, in which nothing is written.
-        if let Some(returning) = &returning {
-            returned = returning.finish(session, &given, returned).await?;
+        let outcome = returned.finish(session).await?;
+        writer.finish(session).await?;
+        outcome
+    };
+    Ok(finished(format!("INSERT 0 {count}"), prepared, returning.is_some(), rows))
+}
+
+/// Writes provisionally, in the statement's own transaction or else the block's; a large set goes in pieces.
+pub async fn send(
+    session: &mut Session,
+    mut own: Option<&mut Transaction>,
+    version: CatalogVersion,
+    writes: &mut WriteSet,
+) -> Result<Option<Refusal>, Report> {
+    let wait = session.lock_wait();
+    while !writes.is_empty() {
+        let mut piece = writes.take_piece();
+        let piece = piece.as_mut().unwrap_or(&mut *writes);
+        let refusal = match own.as_deref_mut() {
+            Some(own) => own.write(version, piece, wait).await?,
+            None => session.write(version, piece, wait).await?,
+        };
+        if refusal.is_some() {
+            return Ok(refusal);
         }
-        count = writer.finish(session).await?;
     }
-    Ok(finished(format!("INSERT 0 {count}"), prepared, returning.is_some(), returned))
+    Ok(None)
 }
 
 /// The result of a change: its tag, or the rows of RETURNING under that tag.
-pub fn finished(tag: String, prepared: &Prepared, has_returning: bool, rows: Vec<Vec<Datum>>) -> StatementResult {
+pub fn finished(tag: String, prepared: &Prepared, has_returning: bool, rows: Rows) -> StatementResult {
     if has_returning {
-        StatementResult::Rows { columns: Arc::clone(prepared.columns()), rows: Rows::Values(rows), tag: RowsTag::Fixed(tag) }
+        StatementResult::Rows { columns: Arc::clone(prepared.columns()), rows, tag: RowsTag::Fixed(tag) }
     } else {
         StatementResult::Command(tag)
     }

@@ -12,7 +12,7 @@ use sql::bound::{BoundReturning, BoundStatement, ROW_IDENTITY};
 use crate::execute::given::Given;
 use crate::execute::insert::finished;
 use crate::execute::query::statement_context;
-use crate::execute::returning::Returning;
+use crate::execute::returning::{Outcome, Returned, Returning};
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
 use crate::session::Session;
@@ -47,13 +47,13 @@ impl Change<'_> {
     ) -> Result<StatementResult, Report> {
         let context = statement_context(session, &prepared.view).await?;
         let given = Given::new(context, &prepared.bound.parameters, parameters);
-        let (count, returned) = self.carry_out(session, prepared, view, &given).await?;
+        let Outcome { count, rows } = self.carry_out(session, prepared, view, &given).await?;
         let tag = match self.event {
             Event::Insert => format!("INSERT 0 {count}"),
             Event::Update => format!("UPDATE {count}"),
             Event::Delete | Event::Truncate => format!("DELETE {count}"),
         };
-        Ok(finished(tag, prepared, self.returning.is_some(), returned))
+        Ok(finished(tag, prepared, self.returning.is_some(), rows))
     }
 
     /// Changes the rows: how many, and what RETURNING gives.
@@ -63,7 +63,7 @@ impl Change<'_> {
         prepared: &Prepared,
         view: &Arc<View>,
         given: &Given<'_>,
-    ) -> Result<(usize, Vec<Vec<Datum>>), Report> {
+    ) -> Result<Outcome, Report> {
         let visible: Vec<SqlType> = view.columns.iter().map(|(_, ty)| *ty).collect();
         let from = self.returning.map(|returning| returning.from_types.clone()).unwrap_or_default();
         let returning = self
@@ -71,19 +71,13 @@ impl Change<'_> {
             .map(|r| Returning::compile_here(r, &visible, &prepared.bound.parameters, session, &prepared.view))
             .transpose()?;
         let rows = given.rows(session, self.source, &self.types(&visible, &from)).await?;
-        let (mut count, mut returned) = (0_usize, Vec::new());
+        let mut returned = Returned::new(returning.as_ref(), given);
         for row in rows {
             let (old, new, beside) = self.split(row, visible.len());
             let Some(row) = instead_of(session, view, self.event, old, new).await? else { continue };
-            count += 1;
-            if let Some(returning) = &returning {
-                returned.push(returning.row(&row, &beside, given.parameters)?);
-            }
+            returned.add(session, &row, &beside).await?;
         }
-        if let Some(returning) = &returning {
-            returned = returning.finish(session, given, returned).await?;
-        }
-        Ok((count, returned))
+        returned.finish(session).await
     }
 
     /// What the source gives: for UPDATE and DELETE the identity of a row stands first, which views' rows do not have.

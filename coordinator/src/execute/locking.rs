@@ -25,16 +25,18 @@ use datafusion::datasource::{MemTable, provider_as_source};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{Expr, LogicalPlan, TableScanBuilder};
 use futures::StreamExt;
+use query::batch_sizes::total_bytes;
+use query::memory::{Reservation, Spool};
 use rpc::worker_api::{LockMode, LockedRow, WaitLimit};
 use sql::LockedRows;
 use sql::bound::{BoundLocking, BoundRowLock, BoundStatement, LockPolicy, ROW_IDENTITY, RowCount, RowLockStrength};
 
-use crate::execute::lock_rows::try_lock_tree_rows;
+use crate::execute::lock_rows::lock_each_tree_row;
 use crate::execute::query::{collect_rows, run_plan, statement_context};
 use crate::execute::transaction_control::end_implicit;
 use crate::isolation::concurrent_change;
 use crate::prepared::Prepared;
-use crate::result::{ResultStream, Rows, StatementResult};
+use crate::result::{Rows, StatementResult};
 use crate::session::Session;
 use crate::target_tree::TargetTree;
 use query::row_expression::RowExpression;
@@ -43,8 +45,9 @@ use query::row_expression::RowExpression;
 const ATTEMPTS_MAX: u32 = 100;
 /// Rows that are locked together when there is no limit.
 const ROWS_AT_ONCE: usize = 10_000;
-/// Memory that the rows of one locking query may take.
-const ROWS_BYTES_MAX: usize = 512 << 20;
+/// What the query of a LIMIT or OFFSET may give: one number.
+const COUNT_BYTES_MAX: usize = 1 << 20;
+const PURPOSE: &str = "the rows of a locking query";
 /// With SKIP LOCKED so many rows are looked at, beside those that are wanted, before the rest is.
 const SKIPPED_FIRST: usize = 128;
 
@@ -100,32 +103,18 @@ fn is_scan_of(plan: &LogicalPlan, number: usize) -> bool {
 
 /// A result all of whose rows are here.
 async fn whole(result: StatementResult) -> Result<StatementResult, Report> {
-    let StatementResult::Rows { columns, rows: Rows::Batches(mut stream), tag } = result else { return Ok(result) };
-    let (mut batches, mut bytes) = (Vec::new(), 0);
-    while let Some(batch) = stream.next().await {
-        let batch = batch?;
-        add_bytes(&mut bytes, &batch)?;
-        batches.push(Ok(batch));
-    }
-    let stream: ResultStream = Box::pin(futures::stream::iter(batches));
-    Ok(StatementResult::Rows { columns, rows: Rows::Batches(stream), tag })
-}
-
-fn add_bytes(bytes: &mut usize, batch: &RecordBatch) -> Result<(), Report> {
-    *bytes += batch.get_array_memory_size();
-    if *bytes > ROWS_BYTES_MAX {
-        return Err(Report::new(SqlState::OUT_OF_MEMORY, "out of memory")
-            .with_detail(format!("The rows that the statement locks take more than {ROWS_BYTES_MAX} bytes.")));
-    }
-    Ok(())
+    let StatementResult::Rows { columns, rows: Rows::Batches(stream), tag } = result else { return Ok(result) };
+    Ok(StatementResult::Rows { columns, rows: Rows::Batches(Spool::collect(stream).await?.into_stream()), tag })
 }
 
 async fn run(session: &mut Session, prepared: &Arc<Prepared>, parameters: &[Datum]) -> Result<StatementResult, Report> {
     let mut results: Vec<Arc<MemTable>> = Vec::with_capacity(prepared.bound.locking.len());
+    let memory = Reservation::new(PURPOSE);
     for locking in &prepared.bound.locking {
         let plan = filled(locking.plan.clone(), &results)?;
         let query = Box::pin(Locking::new(session, prepared, locking, parameters, &results)).await?;
         let batches = Box::pin(query.run(session, prepared, &plan, parameters)).await?;
+        memory.grow(batches.iter().map(total_bytes).sum())?;
         results.push(Arc::new(result_table(&plan, locking.types.len(), batches)?));
     }
     let mut statement = prepared.bound.statement.clone();
@@ -250,7 +239,7 @@ impl<'a> Locking<'a> {
         let context = statement_context(session, &prepared.view).await?;
         let mut stream = run_plan(session, &context, plan, &prepared.bound.parameters, parameters).await?;
         let mut pass = Pass { batches: Vec::new(), count: 0, has_changed: false, seen: 0 };
-        let mut bytes = 0;
+        let memory = Reservation::new(PURPOSE);
         while pass.count < total {
             let Some(batch) = stream.next().await.transpose()? else { return Ok(pass) };
             pass.seen += batch.num_rows();
@@ -262,7 +251,7 @@ impl<'a> Locking<'a> {
                 let keep = self.lock(session, &chunk, &mut pass.has_changed).await?;
                 pass.count += keep.true_count();
                 let kept = filter_record_batch(&chunk, &keep).map_err(|e| Report::internal(format!("locked rows cannot be kept: {e}")))?;
-                add_bytes(&mut bytes, &kept)?;
+                memory.grow(total_bytes(&kept))?;
                 pass.batches.push(kept);
             }
         }
@@ -291,8 +280,8 @@ impl<'a> Locking<'a> {
                 LockPolicy::SkipLocked => wait.with_limit(WaitLimit::Skip),
                 LockPolicy::NoWait => wait.with_limit(WaitLimit::No),
             };
-            let locked = try_lock_tree_rows(transaction, targets, &wanted, mode_of(lock.strength), wait).await?;
-            for (row, locked) in places.into_iter().zip(locked) {
+            let take = |at: usize, locked: LockedRow| {
+                let row = places[at];
                 let version = Timestamp(versions.value(row));
                 keep[row] = matches!(&locked, LockedRow::Found(found) if found.version == version);
                 if keeps_snapshot && !keep[row] && locked != LockedRow::Skipped {
@@ -304,7 +293,9 @@ impl<'a> Locking<'a> {
                     LockedRow::Missing => lock.policy != LockPolicy::SkipLocked,
                     LockedRow::Skipped => false,
                 };
-            }
+                Ok(())
+            };
+            lock_each_tree_row(transaction, targets, &wanted, (mode_of(lock.strength), wait), take).await?;
         }
         Ok(keep.into())
     }
@@ -327,7 +318,7 @@ async fn row_count(
         Some(RowCount::Query(plan)) => {
             let context = statement_context(session, &prepared.view).await?;
             let stream = run_plan(session, &context, &filled(plan.clone(), before)?, types, parameters).await?;
-            Ok(collect_rows(stream, &[ty], ROWS_BYTES_MAX).await?.into_iter().flatten().next().unwrap_or(Datum::Null))
+            Ok(collect_rows(stream, &[ty], COUNT_BYTES_MAX).await?.into_iter().flatten().next().unwrap_or(Datum::Null))
         }
     }
 }

@@ -1,100 +1,86 @@
 //! What MERGE does with the rows of its plan ([`BoundMerge`](sql::bound::BoundMerge)).
 
-use std::sync::Arc;
-
+use arrow::array::RecordBatch;
 use bytes::Bytes;
+use common::columns;
 use common::datum::Datum;
-use common::error::Report;
-use common::ids::{Oid, Timestamp};
+use common::error::{Report, SqlError};
+use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::LogicalPlan;
-use rpc::worker_api::{FoundRow, Precondition};
+use futures::StreamExt;
+use query::memory::Spool;
+use rpc::worker_api::Precondition;
 use sql::bound::{MergeAction, ROW_IDENTITY};
 
+use crate::execute::change::found_rows::{FoundRows, RowToChange, SpooledRows, selected};
 use crate::execute::change::write_changed;
 use crate::execute::given::Given;
-use crate::execute::parts::{Stale, visible_types};
 use crate::session::Session;
-use crate::target_table::TargetTable;
 use crate::target_tree::TargetTree;
 use crate::triggers::delete_row;
 use crate::write_set::WriteSet;
 
-/// A row of the target that is changed.
-struct Matched {
-    /// The table that it is in.
-    table: Oid,
-    key: Bytes,
-    version: Timestamp,
-    /// The new visible columns; `None`: the row is deleted.
-    new: Option<Vec<Datum>>,
-}
-
 /// What there is to do.
 pub struct Merge {
-    matched: Vec<Matched>,
-    new: Vec<Vec<Datum>>,
+    /// The rows to update or delete, each with its action and then its new visible columns.
+    pub matched: FoundRows,
+    /// The rows to insert.
+    pub new: SpooledRows,
 }
 
 impl Merge {
-    /// Runs the plan.
-    pub async fn find(session: &mut Session, given: &Given<'_>, target: &Arc<TargetTable>, source: &LogicalPlan) -> Result<Self, Report> {
-        let visible = visible_types(target);
-        let identity: [SqlType; ROW_IDENTITY] = [Scalar::Bytea.into(), Scalar::Int8.into(), Scalar::Oid.into()];
-        let types: Vec<SqlType> =
-            identity.iter().chain(&visible).copied().chain([Scalar::Int4.into()]).chain(visible.iter().copied()).collect();
-        let mut merge = Self { matched: Vec::new(), new: Vec::new() };
-        for mut row in given.rows(session, source, &types).await? {
-            let values = row.split_off(ROW_IDENTITY + visible.len() + 1);
-            let action = match row.pop() {
-                Some(Datum::Int4(number)) => MergeAction::of(number),
-                _ => return Err(Report::internal("the plan of a MERGE gives no action")),
-            };
-            match (action, row.first(), row.get(1).zip(row.get(2))) {
-                (MergeAction::Nothing, ..) => {}
-                (MergeAction::Insert, ..) => merge.new.push(values),
-                (_, Some(Datum::Bytea(key)), Some((Datum::Int8(version), Datum::Oid(table)))) => merge.matched.push(Matched {
-                    table: Oid(*table),
-                    key: Bytes::copy_from_slice(key),
-                    version: Timestamp(version.cast_unsigned()),
-                    new: (action == MergeAction::Update).then_some(values),
-                }),
-                _ => return Err(Report::internal("the plan of a MERGE gives no row keys")),
-            }
-        }
-        Ok(merge)
-    }
-
-    /// The keys of the rows that are changed.
-    pub fn keys(&self) -> impl Iterator<Item = (Oid, &Bytes)> {
-        self.matched.iter().map(|row| (row.table, &row.key))
-    }
-
-    /// Adds the changes of the locked rows; gives how many there are, and the new rows.
-    pub async fn add(
-        self,
+    /// Runs the plan. `touch` is called with each row of the target that is to be changed.
+    pub async fn find(
         session: &mut Session,
-        targets: &TargetTree,
-        locked: Vec<Option<FoundRow>>,
-        writes: &mut WriteSet,
-    ) -> Result<Result<(usize, Vec<Vec<Datum>>), Stale>, Report> {
-        let mut changed = 0;
-        for (row, found) in self.matched.into_iter().zip(locked) {
-            let Some(found) = found.filter(|found| found.version == row.version) else { return Ok(Err(Stale)) };
-            let member = targets.member(row.table)?;
-            let target = &member.target;
-            let old = target.decode(&found.row)?;
-            match row.new {
-                Some(new) => {
-                    if write_changed(session, targets, member, (row.key, &old, new), writes).await?.is_none() {
-                        continue;
-                    }
-                }
-                None if !delete_row(session, target, &old).await? => continue,
-                None => target.add_delete(writes, row.key, &old, Precondition::None)?,
+        given: &Given<'_>,
+        visible: Vec<SqlType>,
+        source: &LogicalPlan,
+        mut touch: impl FnMut(Oid, &Bytes) -> Result<(), Report>,
+    ) -> Result<Self, Report> {
+        let action_at = ROW_IDENTITY + visible.len();
+        let mut matched = FoundRows::new([&[Scalar::Int4.into()], visible.as_slice()].concat());
+        let mut new = Spool::default();
+        let mut batches = given.batches(session, source).await?;
+        while let Some(batch) = batches.next().await {
+            let batch = batch?;
+            let actions = actions(&batch, action_at)?;
+            matched.add(&batch, action_at, |row, table, key| match actions[row] {
+                MergeAction::Nothing | MergeAction::Insert => Ok(false),
+                _ => touch(table, key).map(|()| true),
+            })?;
+            if actions.contains(&MergeAction::Insert) {
+                let is_inserted = actions.iter().map(|action| *action == MergeAction::Insert).collect();
+                new.push(selected(&batch, is_inserted, action_at + 1..action_at + 1 + visible.len())?)?;
             }
-            changed += 1;
         }
-        Ok(Ok((changed, self.new)))
+        Ok(Self { matched, new: SpooledRows::new(new, visible) })
+    }
+
+    /// Adds the change of a locked row; `false`: a trigger has left it as it is.
+    pub async fn add(session: &mut Session, targets: &TargetTree, mut row: RowToChange, writes: &mut WriteSet) -> Result<bool, Report> {
+        let member = targets.member(row.table)?;
+        let old = member.target.decode(&row.old)?;
+        let new = row.values.split_off(1);
+        if action_of(&row.values[0])? == MergeAction::Update {
+            return Ok(write_changed(session, targets, member, (row.key, &old, new), writes).await?.is_some());
+        }
+        let is_deleted = delete_row(session, &member.target, &old).await?;
+        if is_deleted {
+            member.target.add_delete(writes, row.key, &old, Precondition::None)?;
+        }
+        Ok(is_deleted)
+    }
+}
+
+fn actions(batch: &RecordBatch, column: usize) -> Result<Vec<MergeAction>, Report> {
+    let action = |row| action_of(&columns::cell(batch.column(column), row, Scalar::Int4.into()).map_err(|e| e.report())?);
+    (0..batch.num_rows()).map(action).collect()
+}
+
+fn action_of(value: &Datum) -> Result<MergeAction, Report> {
+    match value {
+        Datum::Int4(number) => Ok(MergeAction::of(*number)),
+        _ => Err(Report::internal("the plan of a MERGE gives no action")),
     }
 }

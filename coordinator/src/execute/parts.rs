@@ -3,7 +3,7 @@
 //!
 //! All parts read one snapshot, and none sees what another writes; what they tell each other are the rows that they return. So each part in turn finds its
 //! rows, locks them, and keeps what it is about to write; when all is known, the result too, the writes are sent in the parts' order, and the
-//! statement commits. A row that a part finds changed since the snapshot starts everything anew, at a new snapshot, with the locks kept.
+//! statement commits (the last part sends many rows as it goes, if no other has writes waiting). A row that a part finds changed since the snapshot starts everything anew, at a new snapshot, with the locks kept.
 //!
 //! The order is PostgreSQL's: the parts whose rows are read, the main statement, and then the others, the last one first. ON CONFLICT alone meets what
 //! the parts before it have done to its table, so that is sent ahead of it. What it has done is not taken back either: behind it, a part
@@ -18,20 +18,23 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
-use rpc::worker_api::{FoundRow, LockMode};
-use sql::bound::{BoundInsert, BoundMerge, BoundPart, BoundReturning, BoundStatement, OnConflict, OutputColumn, ViewCheck};
+use futures::StreamExt;
+use query::memory::Spool;
+use rpc::worker_api::LockMode;
+use sql::bound::{BoundInsert, BoundMerge, BoundPart, BoundQuery, BoundReturning, BoundStatement, OnConflict, ViewCheck};
 
 use crate::execute::change::Change;
+use crate::execute::change::found_rows::{FoundRows, LockedRows, SpooledRows, Stale};
 use crate::execute::conflict::{Proposed, Touched};
 use crate::execute::given::Given;
-use crate::execute::insert::{Added, RowIds, add_row, finished};
+use crate::execute::insert::{self, Added, RowIds, WRITE_SET_BYTES_MAX, add_row, finished};
 use crate::execute::instead;
-use crate::execute::lock_rows::lock_tree_rows;
 use crate::execute::merge::Merge;
-use crate::execute::query::statement_context;
-use crate::execute::returning::Returning;
+use crate::execute::query::{batch_rows, statement_context};
+use crate::execute::returning::{Outcome, Returned, Returning};
 use crate::isolation::concurrent_change;
 use crate::prepared::Prepared;
+use crate::result::buffer::RowBuffer;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::Session;
 use crate::target_table::TargetTable;
@@ -52,15 +55,8 @@ pub struct Attempt<'a> {
     touched: Touched,
     /// A part with ON CONFLICT has run, which may have written already.
     has_upserted: bool,
-}
-
-/// A row that was locked has changed since the snapshot.
-pub struct Stale;
-
-/// What a part gives.
-struct Outcome {
-    count: usize,
-    rows: Vec<Vec<Datum>>,
+    /// No part runs after the one that runs now.
+    is_last_part: bool,
 }
 
 /// Runs a statement of several parts.
@@ -86,16 +82,17 @@ pub async fn execute(
             Arc::make_mut(&mut context).read.own = Some(own.reading());
         }
         let given = Given::new(context, &prepared.bound.parameters, parameters);
-        let attempt = Attempt { prepared, given, writes: Vec::new(), touched: Touched::new(), has_upserted: false };
+        let attempt =
+            Attempt { prepared, given, writes: Vec::new(), touched: Touched::default(), has_upserted: false, is_last_part: false };
         match attempt.all(session, &mut own, parts, main).await {
-            Ok(Err(Stale)) if session.transaction.snapshot().is_some() => {
+            Ok(Err(_)) if session.transaction.snapshot().is_some() => {
                 if let Some(own) = own {
                     own.abort().await;
                 }
                 return Err(concurrent_change(false));
             }
-            Ok(Err(Stale)) if fires => session.transaction.undo(before).await?,
-            Ok(Err(Stale)) => {}
+            Ok(Err(_)) if fires => session.transaction.undo(before).await?,
+            Ok(Err(_)) => {}
             Ok(Ok((result, writes))) => {
                 write(session, own, writes).await?;
                 return Ok(result);
@@ -121,14 +118,21 @@ impl Attempt<'_> {
         parts: &[BoundPart],
         main: &BoundStatement,
     ) -> Result<Result<Done, Stale>, Report> {
+        let unread = parts.iter().rev().filter(|part| part.is_unread);
         for part in parts.iter().filter(|part| !part.is_unread) {
-            let Ok(outcome) = self.part(session, own, &part.statement).await? else { return Ok(Err(Stale)) };
-            self.given.add(&part.rows, &part.types, &outcome.rows)?;
+            match self.part(session, own, &part.statement).await? {
+                Ok(outcome) => self.given.add_rows(&part.rows, &part.types, outcome.rows).await?,
+                Err(stale) => return Ok(Err(stale)),
+            }
         }
-        let Ok(Outcome { count, rows }) = self.part(session, own, main).await? else { return Ok(Err(Stale)) };
-        for part in parts.iter().rev().filter(|part| part.is_unread) {
-            if self.part(session, own, &part.statement).await?.is_err() {
-                return Ok(Err(Stale));
+        self.is_last_part = unread.clone().next().is_none();
+        let Outcome { count, rows } = match self.part(session, own, main).await? {
+            Ok(outcome) => outcome,
+            Err(stale) => return Ok(Err(stale)),
+        };
+        for part in unread {
+            if let Err(stale) = self.part(session, own, &part.statement).await? {
+                return Ok(Err(stale));
             }
         }
         let columns = self.prepared.columns();
@@ -138,7 +142,7 @@ impl Attempt<'_> {
             BoundStatement::Delete(_) => format!("DELETE {count}"),
             BoundStatement::Merge(_) => format!("MERGE {count}"),
             _ => {
-                let result = StatementResult::Rows { columns: Arc::clone(columns), rows: Rows::Values(rows), tag: RowsTag::Select };
+                let result = StatementResult::Rows { columns: Arc::clone(columns), rows, tag: RowsTag::Select };
                 return Ok(Ok((result, self.writes)));
             }
         };
@@ -155,12 +159,12 @@ impl Attempt<'_> {
         if !self.has_upserted || session.transaction.snapshot().is_some() {
             return self.run(session, own, statement).await;
         }
-        let touched = self.touched.clone();
+        let touched = self.touched.save();
         for _ in 0..ATTEMPTS_MAX {
             if let Ok(outcome) = self.run(session, own, statement).await? {
                 return Ok(Ok(outcome));
             }
-            self.touched.clone_from(&touched);
+            self.touched.restore(&touched);
             let mut context = statement_context(session, &self.prepared.view).await?;
             Arc::make_mut(&mut context).read.own.clone_from(&self.given.context.read.own);
             self.given.context = context;
@@ -175,23 +179,17 @@ impl Attempt<'_> {
         statement: &BoundStatement,
     ) -> Result<Result<Outcome, Stale>, Report> {
         if let Some((view, change)) = instead::of(self.prepared, statement) {
-            let (count, rows) = Box::pin(change.carry_out(session, self.prepared, &view, &self.given)).await?;
-            return Ok(Ok(Outcome { count, rows }));
+            return Ok(Ok(Box::pin(change.carry_out(session, self.prepared, &view, &self.given)).await?));
         }
         match statement {
-            BoundStatement::Query { query, .. } => {
-                let types: Vec<SqlType> = query.columns.iter().map(|c: &OutputColumn| c.ty).collect();
-                let rows = self.given.rows(session, &query.plan, &types).await?;
-                Ok(Ok(Outcome { count: rows.len(), rows }))
-            }
+            BoundStatement::Query { query, .. } => Ok(Ok(self.query(session, query).await?)),
             BoundStatement::Insert(insert) => Ok(Ok(self.insert(session, own, insert).await?)),
             BoundStatement::Update(update) => {
-                let source = self.given.fill(&update.source)?;
                 let change = Change::new(
                     session,
                     self.prepared,
                     update.target,
-                    &source,
+                    &update.source,
                     Some(&update.assigned),
                     update.returning.as_ref(),
                     &update.view_checks,
@@ -199,13 +197,25 @@ impl Attempt<'_> {
                 self.change(session, own, &change).await
             }
             BoundStatement::Delete(delete) => {
-                let source = self.given.fill(&delete.source)?;
-                let change = Change::new(session, self.prepared, delete.target, &source, None, delete.returning.as_ref(), &[])?;
+                let change = Change::new(session, self.prepared, delete.target, &delete.source, None, delete.returning.as_ref(), &[])?;
                 self.change(session, own, &change).await
             }
             BoundStatement::Merge(merge) => self.merge(session, own, merge).await,
             _ => Err(Report::internal("a part of a statement is neither a query nor a change")),
         }
+    }
+
+    async fn query(&self, session: &mut Session, query: &BoundQuery) -> Result<Outcome, Report> {
+        let types: Vec<SqlType> = query.columns.iter().map(|column| column.ty).collect();
+        let (mut buffer, mut count) = (RowBuffer::new(types.clone()), 0);
+        let mut batches = self.given.batches(session, &query.plan).await?;
+        while let Some(batch) = batches.next().await {
+            let mut rows = Vec::new();
+            batch_rows(&batch?, &types, &mut rows)?;
+            count += rows.len();
+            buffer.extend(rows)?;
+        }
+        Ok(Outcome { count, rows: buffer.finish()? })
     }
 
     async fn change(
@@ -214,44 +224,68 @@ impl Attempt<'_> {
         own: &mut Option<Transaction>,
         change: &Change<'_>,
     ) -> Result<Result<Outcome, Stale>, Report> {
-        let mut rows = change.find(session, self.prepared, &self.given.context, self.given.parameters).await?;
-        rows.retain(|row| self.touch(row.table, &row.key));
-        let keys = rows.iter().map(|row| (row.table, row.key.clone())).collect();
-        let locked = lock(session, own, &change.targets, keys, Change::lock_mode(&rows)).await?;
-        let mut writes = WriteSet::default();
-        let mut changed = Vec::new();
-        for (row, found) in rows.into_iter().zip(locked) {
-            let Some(found) = found.filter(|found| found.version == row.version) else { return Ok(Err(Stale)) };
-            changed.extend(change.add(session, row, &found, self.given.parameters, &mut writes).await?);
+        let touched = &mut self.touched;
+        let (rows, mode) = change.find(session, &self.given, |table, key| touched.insert((table, key.clone()))).await?;
+        let (mut writes, mut returned) = (WriteSet::default(), Returned::new(change.returning.as_ref(), &self.given));
+        if !rows.is_empty() {
+            let mut locked = match lock(session, own, &change.targets, rows, mode).await? {
+                Ok(locked) => locked,
+                Err(stale) => return Ok(Err(stale)),
+            };
+            while let Some(row) = locked.next_row()? {
+                change.add(session, row, &mut writes, &mut returned).await?;
+                writes.reserve()?;
+            }
         }
-        let count = changed.len();
-        let mut returned: Vec<Vec<Datum>> = changed.into_iter().flatten().collect();
-        if let Some(returning) = &change.returning {
-            returned = returning.finish(session, &self.given, returned).await?;
-        }
+        let outcome = returned.finish(session).await?;
         self.writes.push((Arc::clone(&change.targets), writes));
-        Ok(Ok(Outcome { count, rows: returned }))
+        Ok(Ok(outcome))
     }
 
     async fn insert(&mut self, session: &mut Session, own: &mut Option<Transaction>, insert: &BoundInsert) -> Result<Outcome, Report> {
         let targets = self.targets(session, insert.target, &insert.view_checks)?;
         let types = visible_types(targets.root());
         let returning = self.returning(session, insert.returning.as_ref(), &types)?;
-        let rows = self.given.rows(session, &insert.source, &types).await?;
         let mut writes = WriteSet::default();
-        let written = match &insert.on_conflict {
-            Some(on_conflict) => self.insert_or_update(session, own, &targets, (on_conflict, rows), &mut writes).await?,
-            None => self.insert_rows(session, &targets, rows, &mut writes).await?,
-        };
-        let mut returned = Vec::new();
-        if let Some(returning) = &returning {
-            for added in &written {
-                returned.push(returning.row(&added.row, &added.given(&targets), self.given.parameters)?);
+        let outcome = if let Some(on_conflict) = &insert.on_conflict {
+            let rows = self.given.rows(session, &insert.source, &types).await?;
+            let written = self.insert_or_update(session, own, &targets, (on_conflict, rows), &mut writes).await?;
+            let mut returned = Returned::new(returning.as_ref(), &self.given);
+            for added in written {
+                returned.add(session, &added.row, &added.given(&targets)).await?;
             }
-            returned = returning.finish(session, &self.given, returned).await?;
-        }
+            returned.finish(session).await?
+        } else {
+            // The plan runs to its end before the first trigger does.
+            let mut rows = SpooledRows::new(Spool::collect(self.given.batches(session, &insert.source).await?).await?, types);
+            let (mut row_ids, mut returned) = (RowIds::default(), Returned::new(returning.as_ref(), &self.given));
+            while let Some(row) = rows.next_row()? {
+                if let Some(added) = add_row(session, &targets, &mut row_ids, row, &mut writes).await? {
+                    returned.add(session, &added.row, &added.given(&targets)).await?;
+                }
+                self.send_or_reserve(session, own, &targets, &mut writes).await?;
+            }
+            returned.finish(session).await?
+        };
         self.writes.push((targets, writes));
-        Ok(Outcome { count: written.len(), rows: returned })
+        Ok(outcome)
+    }
+
+    /// Sends the writes of the running part when they are many and nothing is left that could start the statement again; keeps them otherwise.
+    async fn send_or_reserve(
+        &self,
+        session: &mut Session,
+        own: &mut Option<Transaction>,
+        targets: &TargetTree,
+        writes: &mut WriteSet,
+    ) -> Result<(), Report> {
+        if !self.is_last_part || self.writes.iter().any(|(_, earlier)| !earlier.is_empty()) {
+            return writes.reserve();
+        }
+        if writes.bytes() >= WRITE_SET_BYTES_MAX {
+            send(session, own.as_mut(), targets, writes).await?;
+        }
+        Ok(())
     }
 
     /// ON CONFLICT: the rows of each table by themselves.
@@ -265,7 +299,7 @@ impl Attempt<'_> {
     ) -> Result<Vec<Added>, Report> {
         self.has_upserted = true;
         for (changed, before) in self.writes.iter_mut().filter(|(changed, _)| changed.root().table.oid == targets.root().table.oid) {
-            send(session, own.as_mut(), changed, std::mem::take(before)).await?;
+            send(session, own.as_mut(), changed, before).await?;
         }
         let settings = session.expression_settings();
         let mut by_table: BTreeMap<Oid, Vec<Vec<Datum>>> = BTreeMap::new();
@@ -287,22 +321,6 @@ impl Attempt<'_> {
         Ok(written)
     }
 
-    /// Adds new rows; gives them as they are now.
-    pub async fn insert_rows(
-        &self,
-        session: &mut Session,
-        targets: &TargetTree,
-        rows: Vec<Vec<Datum>>,
-        writes: &mut WriteSet,
-    ) -> Result<Vec<Added>, Report> {
-        let mut row_ids = RowIds::default();
-        let mut written = Vec::with_capacity(rows.len());
-        for row in rows {
-            written.extend(add_row(session, targets, &mut row_ids, row, writes).await?);
-        }
-        Ok(written)
-    }
-
     async fn merge(
         &mut self,
         session: &mut Session,
@@ -310,25 +328,30 @@ impl Attempt<'_> {
         bound: &BoundMerge,
     ) -> Result<Result<Outcome, Stale>, Report> {
         let targets = self.targets(session, bound.target, &[])?;
-        let merge = Merge::find(session, &self.given, targets.root(), &bound.source).await?;
-        for (table, key) in merge.keys() {
-            if !self.touch(table, key) {
-                return Err(Report::new(SqlState::CARDINALITY_VIOLATION, "MERGE command cannot affect row a second time")
-                    .with_hint("Ensure that not more than one source row matches any one target row."));
+        let touched = &mut self.touched;
+        let touch = |table, key: &Bytes| match touched.insert((table, key.clone()))? {
+            true => Ok(()),
+            false => Err(Report::new(SqlState::CARDINALITY_VIOLATION, "MERGE command cannot affect row a second time")
+                .with_hint("Ensure that not more than one source row matches any one target row.")),
+        };
+        let Merge { matched, mut new } = Merge::find(session, &self.given, visible_types(targets.root()), &bound.source, touch).await?;
+        let (mut writes, mut row_ids, mut count) = (WriteSet::default(), RowIds::default(), 0);
+        if !matched.is_empty() {
+            let mut locked = match lock(session, own, &targets, matched, LockMode::ForUpdate).await? {
+                Ok(locked) => locked,
+                Err(stale) => return Ok(Err(stale)),
+            };
+            while let Some(row) = locked.next_row()? {
+                count += usize::from(Merge::add(session, &targets, row, &mut writes).await?);
+                self.send_or_reserve(session, own, &targets, &mut writes).await?;
             }
         }
-        let keys = merge.keys().map(|(table, key)| (table, key.clone())).collect();
-        let locked = lock(session, own, &targets, keys, LockMode::ForUpdate).await?;
-        let mut writes = WriteSet::default();
-        let Ok((changed, new)) = merge.add(session, &targets, locked, &mut writes).await? else { return Ok(Err(Stale)) };
-        let count = changed + self.insert_rows(session, &targets, new, &mut writes).await?.len();
+        while let Some(row) = new.next_row()? {
+            count += usize::from(add_row(session, &targets, &mut row_ids, row, &mut writes).await?.is_some());
+            self.send_or_reserve(session, own, &targets, &mut writes).await?;
+        }
         self.writes.push((targets, writes));
-        Ok(Ok(Outcome { count, rows: Vec::new() }))
-    }
-
-    /// Whether a row is changed for the first time.
-    fn touch(&mut self, table: Oid, key: &Bytes) -> bool {
-        self.touched.insert((table, key.clone()))
+        Ok(Ok(Outcome { count, rows: Rows::Values(Vec::new()) }))
     }
 
     fn targets(&self, session: &Session, oid: Oid, checks: &[ViewCheck]) -> Result<Arc<TargetTree>, Report> {
@@ -349,31 +372,27 @@ async fn lock(
     session: &mut Session,
     own: &mut Option<Transaction>,
     targets: &TargetTree,
-    keys: Vec<(Oid, Bytes)>,
+    rows: FoundRows,
     mode: LockMode,
-) -> Result<Vec<Option<FoundRow>>, Report> {
-    if keys.is_empty() {
-        return Ok(Vec::new());
-    }
+) -> Result<Result<LockedRows, Stale>, Report> {
     let wait = session.lock_wait();
     let coordinator = Arc::clone(&session.coordinator);
-    match own.as_mut() {
-        Some(own) => lock_tree_rows(own, targets, keys, mode, wait).await,
-        None => {
-            let block = session.transaction.transaction(&coordinator).await?;
-            lock_tree_rows(block.ok_or_else(|| Report::internal("no transaction to lock rows in"))?, targets, keys, mode, wait).await
-        }
-    }
+    let transaction = match own.as_mut() {
+        Some(own) => Some(own),
+        None => session.transaction.transaction(&coordinator).await?,
+    };
+    rows.lock(transaction.ok_or_else(|| Report::internal("no transaction to lock rows in"))?, targets, mode, wait).await
 }
 
 /// Sends the writes in order, and commits outside a block.
 async fn write(session: &mut Session, mut own: Option<Transaction>, mut parts: Vec<(Arc<TargetTree>, WriteSet)>) -> Result<(), Report> {
     let version = parts.first().map(|(targets, _)| targets.version());
     parts.retain(|(_, writes)| !writes.is_empty());
-    let last = parts.pop();
+    // The last writes go with the commit, unless they are many.
+    let last = parts.pop_if(|(_, writes)| writes.bytes() < WRITE_SET_BYTES_MAX);
     let wait = session.lock_wait();
-    for (targets, writes) in parts {
-        if let Err(error) = send(session, own.as_mut(), &targets, writes).await {
+    for (targets, mut writes) in parts {
+        if let Err(error) = send(session, own.as_mut(), &targets, &mut writes).await {
             if let Some(own) = own {
                 own.abort().await;
             }
@@ -381,7 +400,7 @@ async fn write(session: &mut Session, mut own: Option<Transaction>, mut parts: V
         }
     }
     let Some((targets, mut writes)) = last else {
-        // What ON CONFLICT has tried row by row is written already.
+        // Everything is written already: in pieces, or by ON CONFLICT row by row.
         if let (Some(own), Some(version)) = (own, version)
             && let Committed::At(at) = own.commit(version, &mut WriteSet::default(), wait).await?
         {
@@ -403,13 +422,8 @@ async fn write(session: &mut Session, mut own: Option<Transaction>, mut parts: V
 }
 
 /// Sends the writes of one part.
-async fn send(session: &mut Session, own: Option<&mut Transaction>, targets: &TargetTree, mut writes: WriteSet) -> Result<(), Report> {
-    let wait = session.lock_wait();
-    let refusal = match own {
-        _ if writes.is_empty() => None,
-        Some(own) => own.write(targets.version(), &mut writes, wait).await?,
-        None => session.write(targets.version(), &mut writes, wait).await?,
-    };
+async fn send(session: &mut Session, own: Option<&mut Transaction>, targets: &TargetTree, writes: &mut WriteSet) -> Result<(), Report> {
+    let refusal = insert::send(session, own, targets.version(), writes).await?;
     refusal.map_or(Ok(()), |refusal| Err(refused(session, targets, &refusal)))
 }
 

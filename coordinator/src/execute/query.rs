@@ -138,6 +138,7 @@ pub async fn collect_rows(mut stream: ResultStream, types: &[SqlType], bytes_max
 pub fn batch_rows(batch: &RecordBatch, types: &[SqlType], rows: &mut Vec<Vec<Datum>>) -> Result<(), Report> {
     rows.reserve(batch.num_rows());
     for row in 0..batch.num_rows() {
+        common::interrupt::tick();
         let values = batch.columns().iter().zip(types).map(|(array, ty)| columns::cell(array, row, *ty).map_err(|e| e.report()));
         rows.push(values.collect::<Result<_, _>>()?);
     }

@@ -7,10 +7,14 @@ use common::error::Report;
 use common::types::SqlType;
 use datafusion::logical_expr::LogicalPlan;
 use functions::context::{CatalogLookup, SessionSettings};
+use functions::sizes::row_bytes;
+use query::memory::batch_bytes;
 use sql::bound::BoundReturning;
 
 use crate::execute::given::Given;
 use crate::execute::point_expression::is_immutable;
+use crate::result::Rows;
+use crate::result::buffer::RowBuffer;
 use crate::schema_view::SchemaView;
 use crate::session::Session;
 use crate::system_views::SystemContext;
@@ -27,7 +31,7 @@ pub struct Returning {
 enum How {
     /// Row by row.
     Rows(Vec<RowExpression>),
-    /// Over all rows at once: there are subqueries in it.
+    /// Over many rows at once: there are subqueries in it.
     Plan(LogicalPlan),
 }
 
@@ -74,12 +78,61 @@ impl Returning {
             How::Plan(_) => Ok(visible.iter().chain(from).cloned().collect()),
         }
     }
+}
 
-    /// The output rows of what [`Self::row`] gave.
-    pub async fn finish(&self, session: &mut Session, given: &Given<'_>, rows: Vec<Vec<Datum>>) -> Result<Vec<Vec<Datum>>, Report> {
-        match &self.how {
-            How::Rows(_) => Ok(rows),
-            How::Plan(plan) => given.over_written(session, plan, (&self.inputs, &rows), &self.outputs).await,
+/// The rows that a statement has written so far: their number, and what RETURNING makes of them.
+pub struct Returned<'a> {
+    returning: Option<&'a Returning>,
+    given: &'a Given<'a>,
+    count: usize,
+    /// What [`Returning::row`] gave for the newest rows, and its memory.
+    pending: Vec<Vec<Datum>>,
+    pending_bytes: usize,
+    output: RowBuffer,
+}
+
+/// What a statement, or a part of one, gives.
+pub struct Outcome {
+    pub count: usize,
+    pub rows: Rows,
+}
+
+impl<'a> Returned<'a> {
+    /// Of a statement with or without RETURNING.
+    pub fn new(returning: Option<&'a Returning>, given: &'a Given<'a>) -> Self {
+        let output = RowBuffer::new(returning.map(|returning| returning.outputs.clone()).unwrap_or_default());
+        Self { returning, given, count: 0, pending: Vec::new(), pending_bytes: 0, output }
+    }
+
+    /// Counts a written row, with the columns of FROM or USING beside it.
+    pub async fn add(&mut self, session: &mut Session, visible: &[Datum], from: &[Datum]) -> Result<(), Report> {
+        self.count += 1;
+        let Some(returning) = self.returning else { return Ok(()) };
+        let row = returning.row(visible, from, self.given.parameters)?;
+        self.pending_bytes += row_bytes(&row);
+        self.pending.push(row);
+        if self.pending_bytes >= batch_bytes() {
+            Box::pin(self.flush(session)).await?;
         }
+        Ok(())
+    }
+
+    /// The subqueries of RETURNING read the statement's snapshot, in which nothing of it is written.
+    async fn flush(&mut self, session: &mut Session) -> Result<(), Report> {
+        let Some(returning) = self.returning else { return Ok(()) };
+        let mut rows = std::mem::take(&mut self.pending);
+        self.pending_bytes = 0;
+        if let How::Plan(plan) = &returning.how {
+            rows = self.given.over_written(session, plan, (&returning.inputs, &rows), &returning.outputs).await?;
+        }
+        self.output.extend(rows)
+    }
+
+    /// All rows.
+    pub async fn finish(mut self, session: &mut Session) -> Result<Outcome, Report> {
+        if !self.pending.is_empty() {
+            self.flush(session).await?;
+        }
+        Ok(Outcome { count: self.count, rows: self.output.finish()? })
     }
 }

@@ -1,0 +1,242 @@
+//! The memory budget: statements that handle many times the budget give their answer or 53200, and no process grows with their data.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::time::Duration;
+
+use tests::client::{Client, ClientError};
+use tests::partita::{Cluster, Partita};
+use tests::process::Process;
+
+const BUDGET_MB: &str = "64";
+/// How far a process may grow beyond its size before a test's statements: the budget, and what the allocator and batches in flight take beside it.
+/// Each of the statements handles more than this.
+const GROWTH_MB_MAX: u64 = 200;
+
+/// A debug build takes seconds to sort so many bytes.
+const STATEMENT_LIMIT: Duration = Duration::from_secs(300);
+
+/// The allocator neither keeps freed pages for a while nor rounds up to huge ones, so that a peak is what was in use.
+const ENVIRONMENT: [(&str, &str); 3] = [("PARTITA_MEMORY_MB", BUDGET_MB), ("MIMALLOC_PURGE_DELAY", "0"), ("MIMALLOC_ALLOW_THP", "0")];
+
+const TABLES: [&str; 6] = [
+    "CREATE TABLE item (id int PRIMARY KEY, v text)",
+    "INSERT INTO item SELECT i, lpad(i::text, 10, '0') FROM generate_series(1, 3000) i",
+    "CREATE TABLE doc (id int PRIMARY KEY, body text)",
+    "INSERT INTO doc VALUES (1, repeat('x', 100000)), (2, 'unread')",
+    "CREATE TABLE hit (id int PRIMARY KEY, doc int)",
+    "INSERT INTO hit SELECT i, CASE WHEN i <= 3000 THEN 1 ELSE 3 END FROM generate_series(1, 3002) i",
+];
+
+/// Each makes 3,000 values of 100 kB, and must never have all of them at once.
+const STREAMED: [(&str, &str); 15] = [
+    ("SELECT sum(octet_length(w)) FROM (SELECT string_agg(repeat(v, 7), '') OVER (ORDER BY id) AS w FROM item) x", "315105000"),
+    ("SELECT sum(octet_length(w)) FROM (SELECT string_agg(repeat(v, 100), '') OVER (PARTITION BY id % 30) AS w FROM item) x", "300000000"),
+    ("SELECT sum(octet_length(repeat(v, 10000))) FROM item", "300000000"),
+    ("SELECT count(*) FROM item WHERE octet_length(repeat(v, 10000)) > id", "3000"),
+    ("SELECT octet_length(max(repeat(v, 10000))) FROM item", "100000"),
+    ("SELECT sum(octet_length(repeat(v || (random() >= 0)::int, 10000))) FROM item", "330000000"),
+    ("SELECT sum(octet_length(w)) FROM (SELECT (SELECT body FROM doc WHERE id = 1) AS w FROM item OFFSET 1) x", "299900000"),
+    ("SELECT sum(octet_length(body) + hit.id - hit.id) FROM doc JOIN hit ON hit.doc = doc.id", "300000000"),
+    ("SELECT sum(octet_length(body) + hit.id - hit.id) FROM hit JOIN doc ON hit.doc = doc.id", "300000000"),
+    ("SELECT count(*), count(hit.id), sum(octet_length(body)) FROM doc FULL JOIN hit ON hit.doc = doc.id", "3003|3002|300000006"),
+    ("SELECT count(*), count(hit.id), sum(octet_length(body)) FROM hit FULL JOIN doc ON hit.doc = doc.id", "3003|3002|300000006"),
+    ("SELECT count(*), count(hit.id), sum(octet_length(body)) FROM doc LEFT JOIN hit ON hit.doc + doc.id < 3", "3001|3000|300000006"),
+    ("SELECT sum(octet_length(body) + item.id - item.id) FROM doc, item", "300018000"),
+    ("SELECT sum(n), sum(octet_length(body)) FROM (SELECT body, generate_series(1, 3000) AS n FROM doc) x", "9003000|300018000"),
+    (
+        "SELECT sum(octet_length(d.body)) FROM hit, LATERAL (SELECT body FROM doc WHERE doc.id <= hit.doc ORDER BY doc.id LIMIT 1) d",
+        "300200000",
+    ),
+];
+
+/// These need all their rows at once, in a file.
+const SPILLED: [(&str, &str); 3] = [
+    ("SELECT count(*), left(min(w), 10) FROM (SELECT repeat(v, 10000) AS w FROM item ORDER BY 1 OFFSET 1) x", "2999|0000000002"),
+    ("SELECT count(*), sum(octet_length(w)) FROM (SELECT repeat(v, 10000) AS w FROM item GROUP BY 1) x", "3000|300000000"),
+    (
+        "SELECT min(n), max(n), sum(octet_length(w)) FROM (SELECT w, count(*) OVER (PARTITION BY (id - 1) / 10) AS n
+           FROM (SELECT id, repeat(v, 10000) AS w FROM item LIMIT 3000) y) x",
+        "10|10|300000000",
+    ),
+];
+
+/// These need all their rows at once, in memory.
+const REFUSED: [&str; 8] = [
+    "SELECT sum(octet_length(w)) FROM (SELECT string_agg(repeat(v, 100), '') OVER () AS w FROM item) x",
+    "SELECT octet_length(string_agg(repeat(v, 10000), '')) FROM item",
+    "SELECT cardinality(array_agg(repeat(v, 10000))) FROM item",
+    "SELECT cardinality(array_agg(repeat(v, 10000) ORDER BY id)) FROM item",
+    "SELECT max(w), max(n) FROM (SELECT w, count(*) OVER () AS n FROM (SELECT repeat(v, 10000) AS w FROM item OFFSET 1) y) x",
+    "SELECT count(*) FROM (SELECT repeat(v, 10000) AS w FROM item OFFSET 1) a JOIN (SELECT repeat(v, 10000) AS w FROM item OFFSET 2) b USING (w)",
+    "WITH RECURSIVE r (n, w) AS (SELECT id, repeat(v, 10000) FROM item UNION SELECT n + 1, w FROM r WHERE n < 0) SELECT count(*) FROM r",
+    "SELECT count(*) FROM (SELECT generate_series(1, 40000000 + id) FROM doc) x",
+];
+
+fn peak_mb(process: &Process) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", process.id())).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+    line.split_whitespace().next().unwrap().parse::<u64>().unwrap() / 1024
+}
+
+/// A session, and the processes that must not grow while it runs statements.
+struct Watched<'a> {
+    client: Client,
+    /// Each with its peak before the statements.
+    processes: Vec<(&'a Process, u64)>,
+}
+
+impl<'a> Watched<'a> {
+    fn new(mut client: Client, processes: &[&'a Process]) -> Self {
+        client.set_limit(STATEMENT_LIMIT);
+        for sql in TABLES {
+            client.execute(sql).unwrap();
+        }
+        Self { client, processes: processes.iter().map(|process| (*process, peak_mb(process))).collect() }
+    }
+
+    /// The rows with `|` between their values, the tag of a statement without rows, or the SQLSTATE.
+    fn run(&mut self, sql: &str) -> String {
+        let shown = match self.client.execute(sql) {
+            Ok(answer) if answer.columns.is_none() => answer.tag,
+            Ok(answer) => {
+                let row = |row: Vec<Option<String>>| row.into_iter().map(Option::unwrap_or_default).collect::<Vec<_>>().join("|");
+                answer.rows.into_iter().map(row).collect::<Vec<_>>().join("\n")
+            }
+            Err(ClientError::Server(report)) => {
+                println!("{sql}: {report} {:?}", report.detail);
+                report.code
+            }
+            Err(error) => panic!("{sql}: {error}"),
+        };
+        for (process, before) in &self.processes {
+            let peak = peak_mb(process);
+            assert!(peak <= before + GROWTH_MB_MAX, "{sql}: a process grew from {before} MB to {peak} MB");
+        }
+        shown
+    }
+
+    fn expect(&mut self, statements: &[(&str, &str)]) {
+        for (sql, expected) in statements {
+            assert_eq!(self.run(sql), *expected, "{sql}");
+        }
+    }
+}
+
+fn with_one_process(test: impl FnOnce(&mut Watched<'_>)) {
+    let directory = tempfile::tempdir().unwrap();
+    let partita = Partita::start_with(directory.path(), &["--workers", "2"], &ENVIRONMENT).unwrap();
+    test(&mut Watched::new(Client::connect(partita.address()).unwrap(), &[&partita.process]));
+}
+
+#[test]
+fn wide_rows_pass_in_small_batches() {
+    with_one_process(|watched| watched.expect(&STREAMED));
+}
+
+#[test]
+fn sorts_and_groups_spill() {
+    with_one_process(|watched| watched.expect(&SPILLED));
+}
+
+#[test]
+fn what_cannot_spill_is_refused_and_gives_its_memory_back() {
+    with_one_process(|watched| {
+        for sql in REFUSED {
+            watched.expect(&[(sql, "53200"), ("SELECT octet_length(string_agg(repeat(v, 500), '')) FROM item", "15000000")]);
+        }
+    });
+}
+
+/// The probe side becomes wide and narrow again, so that a join changes its batch size on the way.
+#[test]
+fn a_join_keeps_its_rows_when_their_width_changes() {
+    let probe = "(SELECT i, CASE WHEN i % 9000 = 0 THEN repeat('y', i * 20) ELSE '' END AS w FROM generate_series(1, 30000) i OFFSET 1) p";
+    let build = "(SELECT id * 20 AS k, v FROM item) b";
+    with_one_process(|watched| {
+        for (kind, expected) in
+            [("", "1500|1500|1500"), ("LEFT", "3000|3000|1500"), ("RIGHT", "29999|1500|29999"), ("FULL", "31499|3000|29999")]
+        {
+            watched.expect(&[(&format!("SELECT count(*), count(v), count(w) FROM {build} {kind} JOIN {probe} ON k = i"), expected)]);
+        }
+    });
+}
+
+#[test]
+fn cursors_and_results_that_are_computed_ahead_spill() {
+    with_one_process(|watched| {
+        watched.expect(&[
+            ("CREATE FUNCTION same(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN n; END'", "CREATE FUNCTION"),
+            ("BEGIN", "BEGIN"),
+            ("DECLARE calls CURSOR FOR SELECT same(id), repeat(v, 10000) FROM item", "DECLARE CURSOR"),
+            ("MOVE ALL IN calls", "MOVE 3000"),
+            ("CLOSE calls", "CLOSE CURSOR"),
+        ]);
+        // Each is within what one cursor may keep in memory.
+        for n in 0..20 {
+            watched.expect(&[
+                (&format!("DECLARE c{n} SCROLL CURSOR FOR SELECT id, repeat(v, 10000) FROM item WHERE id <= 150"), "DECLARE CURSOR"),
+                (&format!("MOVE ALL IN c{n}"), "MOVE 150"),
+            ]);
+        }
+        let first = watched.run("FETCH FIRST FROM c19");
+        let (id, value) = first.split_once('|').unwrap();
+        assert!(value == format!("{id:0>10}").repeat(10_000), "row {id} has another value");
+    });
+}
+
+#[test]
+fn the_spill_directory_is_cleared_at_start() {
+    let directory = tempfile::tempdir().unwrap();
+    Partita::start(directory.path(), 1).unwrap().stop();
+    let left = directory.path().join("data/spill/left");
+    std::fs::write(&left, "of a statement that was killed").unwrap();
+    let _partita = Partita::start(directory.path(), 1).unwrap();
+    assert!(!left.exists());
+}
+
+/// One worker owns all rows: 300 MB in one request or answer would be more than a message between nodes can be.
+#[test]
+fn a_cluster_reads_and_writes_in_pieces() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(directory.path(), 1).unwrap();
+    cluster.restart_worker_with(0, &ENVIRONMENT).unwrap();
+    cluster.restart_coordinator_with(0, &ENVIRONMENT).unwrap();
+    let client = Client::connect(cluster.address()).unwrap();
+    let mut watched = Watched::new(client, &[&cluster.coordinators[0].process, &cluster.workers[0].process]);
+    watched.expect(&STREAMED[2..5]);
+    watched.expect(&SPILLED[..1]);
+    // What storage takes for written rows is not the subject here.
+    watched.processes.truncate(1);
+    watched.expect(&[
+        ("CREATE TABLE big (id int PRIMARY KEY, w text) WITH (partitions = 1)", "CREATE TABLE"),
+        ("INSERT INTO big SELECT id, repeat(v, 10000) FROM item ON CONFLICT DO NOTHING", "INSERT 0 3000"),
+        ("UPDATE big SET w = w || id % 10", "UPDATE 3000"),
+        ("SELECT sum(octet_length(w)), sum(right(w, 1)::int), sum(left(w, 10)::int - id) FROM big", "300003000|13500|0"),
+        ("SELECT count(*) FROM (SELECT id FROM big FOR UPDATE) x", "3000"),
+        (
+            "MERGE INTO big USING hit ON big.id = hit.id WHEN MATCHED AND big.id % 2 = 0 THEN DELETE
+               WHEN MATCHED THEN UPDATE SET w = left(w, 10) WHEN NOT MATCHED THEN INSERT VALUES (hit.id, hit.id::text)",
+            "MERGE 3002",
+        ),
+        ("SELECT count(*), sum(w::int - id) FROM big", "1502|0"),
+    ]);
+}
+
+/// More rows than are locked or returned at a time, so that pieces meet each other's rows.
+#[test]
+fn pieces_of_a_statement_agree() {
+    with_one_process(|watched| {
+        let proposed = "INSERT INTO big SELECT i % 3000, repeat('x', 1000) FROM generate_series(1, 6000) i ON CONFLICT (id) DO";
+        watched.expect(&[
+            ("CREATE TABLE big (id int PRIMARY KEY, w text)", "CREATE TABLE"),
+            (&format!("{proposed} UPDATE SET w = ''"), "21000"),
+            (&format!("{proposed} NOTHING"), "INSERT 0 3000"),
+            (
+                "WITH changed AS (UPDATE big SET w = w || id RETURNING id, w, (SELECT max(octet_length(w)) FROM big) AS before)
+                   SELECT count(*), sum(substr(w, 1001)::int - id), max(before) FROM changed",
+                "3000|0|1000",
+            ),
+        ]);
+        assert_eq!(watched.run("DELETE FROM big RETURNING id, w").lines().count(), 3000);
+    });
+}
