@@ -70,7 +70,7 @@ impl Appender {
         for (((job, at), frame), result) in jobs.iter_mut().zip(&frames).zip(&results) {
             match result {
                 Ok(()) => newest = newest.max(newest_in(frame)),
-                Err(error) if job.stamped && is_uncertain(error) => {
+                Err(error) if job.stamped && error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN => {
                     self.doubts.add(job.doubt(*at, frame));
                 }
                 Err(_) => {}
@@ -94,7 +94,8 @@ impl Appender {
             }
             Err(error) => {
                 tracing::error!(%error, "the log could not be written");
-                vec![Err(error.report()); frames.len()]
+                let report = if simulation::has_bug(InjectedBug::FailedSyncAborts) { certain(&error) } else { error.report() };
+                vec![Err(report); frames.len()]
             }
         }
     }
@@ -153,11 +154,6 @@ fn end_buffered(job: Job, at: Timestamp, appended: Result<(), StorageError>) -> 
     let result = appended.map(|()| at).map_err(|error| certain(&error));
     job.end(result.as_ref().copied());
     result
-}
-
-/// Whether the frames of a failed append may reappear.
-fn is_uncertain(error: &Report) -> bool {
-    error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN && !simulation::has_bug(InjectedBug::FailedSyncAborts)
 }
 
 /// The error of an append that commits nothing, whether or not its frames reappear.
