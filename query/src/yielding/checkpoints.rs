@@ -62,11 +62,12 @@ pub(crate) fn with_checkpoints(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn E
         {
             return Ok(Transformed::no(node));
         }
+        let properties = Arc::clone(node.properties());
         let input = match node.downcast_ref::<ScatterExec>() {
             Some(scatter) => Arc::new(scatter.with_fragment(with_checkpoints(Arc::clone(scatter.fragment()))?, scatter.layout().cloned())),
             None => with_join_filter(node, checked_filter)?,
         };
-        Ok(Transformed::yes(Arc::new(CheckpointExec { input }) as Arc<dyn ExecutionPlan>))
+        Ok(Transformed::yes(Arc::new(CheckpointExec { input, properties }) as Arc<dyn ExecutionPlan>))
     })?;
     Ok(checked.data)
 }
@@ -178,6 +179,8 @@ impl PhysicalExpr for CheckedCondition {
 #[derive(Debug)]
 pub(crate) struct CheckpointExec {
     input: Arc<dyn ExecutionPlan>,
+    /// Those that the optimizer saw. An operator that is rebuilt may claim more, and a sort above it would then do nothing (`crate::equivalences`).
+    properties: Arc<PlanProperties>,
 }
 
 impl DisplayAs for CheckpointExec {
@@ -192,7 +195,7 @@ impl ExecutionPlan for CheckpointExec {
     }
 
     fn properties(&self) -> &Arc<PlanProperties> {
-        self.input.properties()
+        &self.properties
     }
 
     fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
@@ -209,7 +212,7 @@ impl ExecutionPlan for CheckpointExec {
 
     fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
         let input = children.pop().ok_or_else(|| DataFusionError::Internal("a checkpoint has one input".into()))?;
-        Ok(Arc::new(Self { input }))
+        Ok(Arc::new(Self { input, properties: Arc::clone(&self.properties) }))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
