@@ -136,7 +136,7 @@ impl Interpreter<'_> {
 
     /// Binds a text that sees the names of a fragment.
     fn bind(&self, text: &str, fragment: &Fragment) -> Result<Bound, Report> {
-        let parsed = parse_statements(text)?;
+        let parsed = if self.instance.is_generated { sql::parse::parse_generated(text) } else { parse_statements(text) }?;
         let [statement] = parsed.as_slice() else {
             return Err(Report::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{}\"", fragment.text)));
         };

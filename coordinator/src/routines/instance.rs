@@ -47,6 +47,8 @@ pub(crate) struct Instance {
     pub(super) declared: Vec<Declared>,
     /// Of each variable, where it is not the database's.
     pub(super) collations: Vec<Option<Collation>>,
+    /// Its text is a stored definition, which may name objects by oid, and not a client's.
+    pub(super) is_generated: bool,
     bound: Mutex<Vec<Option<Arc<Bound>>>>,
 }
 
@@ -78,7 +80,7 @@ impl Instance {
             |parts: &Vec<String>| sql::bind::collation::named_collation(&object_name(parts), &settings).map_err(|error| error.report());
         let collations =
             program.variables.iter().map(|variable| variable.collation.as_ref().map(named).transpose()).collect::<Result<_, _>>()?;
-        Ok(Self { name, program, declared, collations, bound: Mutex::new(vec![None; fragments]) })
+        Ok(Self { is_generated: false, name, program, declared, collations, bound: Mutex::new(vec![None; fragments]) })
     }
 
     /// The same for a call in a collation, which the variables take that name none.

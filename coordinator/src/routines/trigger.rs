@@ -182,16 +182,18 @@ fn ready(session: &mut Session, firing: &Firing<'_>) -> Result<Arc<ReadyTrigger>
     }
     let row = row_type(session, firing.relation)?;
     let shapes: Vec<Shape> = firing.slots(row, session)?.iter().map(Slot::shape).collect();
-    let instance = |name: &str, body: &str| {
+    let instance = |name: &str, body: &str, is_generated: bool| {
         let signature = Signature { name, arguments: &[], others: &VARIABLES, returns: Returns::Value, returns_set: false };
-        Instance::new(session, format!("{name}()"), plpgsql::parse(body, &signature)?, &shapes).map(Arc::new)
+        let mut instance = Instance::new(session, format!("{name}()"), plpgsql::parse(body, &signature)?, &shapes)?;
+        instance.is_generated = is_generated;
+        Ok::<_, Report>(Arc::new(instance))
     };
     let condition = firing.trigger.condition.as_ref();
     let ready = Arc::new(ReadyTrigger {
         version,
         row,
-        function: instance(&routine.name, &routine.body)?,
-        condition: condition.map(|text| instance(&routine.name, &format!("BEGIN RETURN ({text}); END"))).transpose()?,
+        function: instance(&routine.name, &routine.body, false)?,
+        condition: condition.map(|text| instance(&routine.name, &format!("BEGIN RETURN ({text}); END"), true)).transpose()?,
     });
     session.programs.keep_trigger(firing.trigger.oid, &ready);
     Ok(ready)
