@@ -32,6 +32,7 @@ use crate::errors::raise;
 use crate::layout::{Layout, Slot, in_slots};
 use crate::read_log::ReadLog;
 use crate::scan_exec::ScanExec;
+use crate::yielding::CheckpointExec;
 
 /// Who runs one output partition.
 #[derive(Clone, Debug)]
@@ -90,7 +91,8 @@ impl ScatterExec {
         layout: Option<Layout>,
         routes: Vec<Arc<Route>>,
     ) -> Self {
-        let equivalences = match has_grouping_sets(&fragment) {
+        let root = if fragment.is::<CheckpointExec>() { fragment.children()[0] } else { &fragment };
+        let equivalences = match has_grouping_sets(root) {
             true => EquivalenceProperties::new(fragment.schema()),
             false => fragment.properties().eq_properties.clone().with_constraints(datafusion::common::Constraints::default()),
         };
