@@ -1,8 +1,8 @@
 -- Definitions that need schema names, or another order than that of their names. PostgreSQL runs this file too.
 CREATE SCHEMA z;
 SET search_path = z, public;
-CREATE TYPE mood AS ENUM ('sad', 'ok');
-CREATE TYPE pair AS (a int, m mood);
+CREATE TYPE public.mood AS ENUM ('sad', 'ok');
+CREATE TYPE public.pair AS (a int, m mood);
 CREATE COLLATION german (provider = icu, locale = 'de');
 CREATE SEQUENCE numbers;
 CREATE FUNCTION is_small(int) RETURNS boolean LANGUAGE sql IMMUTABLE AS 'SELECT $1 < 100';
@@ -22,6 +22,7 @@ CREATE TABLE t (
     p pair DEFAULT ROW(1, 'ok'), name text COLLATE german, day date, is_ok boolean GENERATED ALWAYS AS (m = 'ok' AND id === 1) STORED);
 CREATE INDEX ON t ((name COLLATE german), plus(id, 1)) WHERE m = 'sad';
 CREATE TABLE u (id int, old int, words text COLLATE "C");
+CREATE TABLE checked (n int, v varchar(5) CHECK (v IN ('a', 'b')), CHECK (n BETWEEN 1 AND 9 AND v <> ''));
 CREATE INDEX ON u (words COLLATE german);
 CREATE POLICY own ON t USING (m = 'ok' AND name <> 't.x' AND EXISTS (SELECT FROM u WHERE u.id === t.id));
 CREATE TRIGGER moody BEFORE UPDATE ON t FOR EACH ROW WHEN (NEW.m = 'sad') EXECUTE FUNCTION unchanged();

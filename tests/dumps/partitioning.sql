@@ -33,9 +33,9 @@ INSERT INTO by_mood VALUES ('sad', 1), ('glad', 2), (NULL, 3);
 
 -- It can still get declarative partitions.
 CREATE TABLE declared (d date PRIMARY KEY) PARTITION BY RANGE (d);
-CREATE TABLE whole (k int, r int, PRIMARY KEY (k, r)) PARTITION BY LIST (k);
-CREATE TABLE part PARTITION OF whole FOR VALUES IN (1) WITH (partitions = 2);
-INSERT INTO whole SELECT 1, g FROM generate_series(1, 9) g;
+CREATE TABLE whole (k int, r int, PRIMARY KEY (k), UNIQUE (k, r)) PARTITION BY LIST (k);
+CREATE TABLE part PARTITION OF whole FOR VALUES IN (1, 2, 3) WITH (partitions = 2);
+INSERT INTO whole SELECT g, g FROM generate_series(1, 3) g;
 
 CREATE MATERIALIZED VIEW summary WITH (partitions = 2) AS SELECT count(*) FROM hashed;
 

@@ -52,7 +52,7 @@ fn has_default_layout(table: &Table) -> bool {
     partitioning.method == PartitionMethod::Hash
         && partitioning.key.hash_buckets == 1
         && (by_row_id || by_key)
-        && table.partition_key.is_none()
+        && (table.partition_key.is_none() || table.is_divided())
 }
 
 fn layout(state: &CatalogState, table: &Table) -> Derived {

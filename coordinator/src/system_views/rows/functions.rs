@@ -46,6 +46,11 @@ static FUNCTIONS: LazyLock<Vec<Function>> = LazyLock::new(|| {
     };
     lines(include_str!("../pg_proc.txt")).map(read).filter(exists).collect()
 });
+/// Functions over a state of type internal: CREATE AGGREGATE can name them, but nobody can call them.
+static AGGREGATE_STEPS: LazyLock<Vec<Function>> = LazyLock::new(|| {
+    const INTERNAL: u32 = 2281;
+    lines(include_str!("../pg_proc.txt")).map(read).filter(|f| f.arguments.first() == Some(&INTERNAL)).collect()
+});
 static BY_OID: LazyLock<HashMap<Oid, usize>> = LazyLock::new(|| FUNCTIONS.iter().enumerate().map(|(at, f)| (f.oid, at)).collect());
 
 fn lines(list: &'static str) -> impl Iterator<Item = Vec<&'static str>> {
@@ -77,7 +82,13 @@ fn function(oid: Oid) -> Option<&'static Function> {
 
 /// A function's name.
 pub(crate) fn name(oid: Oid) -> Option<&'static str> {
-    function(oid).map(|f| f.name).or_else(|| made_operators::estimator_name(oid))
+    let step = || AGGREGATE_STEPS.iter().find(|f| f.oid == oid);
+    function(oid).or_else(step).map(|f| f.name).or_else(|| made_operators::estimator_name(oid))
+}
+
+/// The oid of a transition or final function over a state of type internal.
+pub(super) fn aggregate_step(name: &str) -> Option<Oid> {
+    AGGREGATE_STEPS.iter().find(|f| f.name == name).map(|f| f.oid)
 }
 
 /// A function's name, and the types that it takes with commas between them.

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use catalog::privileges::ObjectClass;
-use catalog::routines::{AggregateKind, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility};
+use catalog::routines::{AggregateKind, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Step, Volatility};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::Oid;
@@ -46,6 +46,9 @@ pub(super) fn pg_proc(reading: &Reading<'_>) -> Vec<Row> {
 
 /// One row of pg_aggregate for each aggregate.
 pub(super) fn pg_aggregate(reading: &Reading<'_>) -> Vec<Row> {
+    // A step over a state of type internal is stored by its name alone.
+    let step =
+        |step: &Step| oid(if step.oid == Oid(0) { super::functions::aggregate_step(&step.name).unwrap_or(step.oid) } else { step.oid });
     let row = |routine: &Arc<Routine>| {
         let aggregate = routine.aggregate.as_ref()?;
         let kind = match aggregate.kind {
@@ -53,8 +56,8 @@ pub(super) fn pg_aggregate(reading: &Reading<'_>) -> Vec<Row> {
             AggregateKind::OrderedSet(_) => "o",
             AggregateKind::Hypothetical(_) => "h",
         };
-        let mut row = vec![oid(routine.oid), text(kind), count(aggregate.kind.direct_arguments()), oid(aggregate.transition.oid)];
-        row.push(aggregate.last.as_ref().map_or(NONE, |last| oid(last.oid)));
+        let mut row = vec![oid(routine.oid), text(kind), count(aggregate.kind.direct_arguments()), step(&aggregate.transition)];
+        row.push(aggregate.last.as_ref().map_or(NONE, step));
         // Functions for parts of the rows, and for frames that move.
         row.extend(std::iter::repeat_n(NONE, 6));
         row.extend([Datum::Bool(aggregate.last_takes_arguments), FALSE, text("r"), text("r"), NONE, oid(type_oid(&aggregate.state))]);
@@ -155,7 +158,7 @@ pub(in super::super) fn arguments(system: &SystemContext, routine: &Routine, def
 /// A type's name, qualified unless the search path finds it.
 fn type_name(system: &SystemContext, ty: &RoutineType) -> String {
     let made = if let RoutineType::Value(ty) = ty { system.user_type_name(ty.oid()) } else { None };
-    made.unwrap_or_else(|| ty.name())
+    made.unwrap_or_else(|| if ty.name() == "any" { quote_ident("any") } else { ty.name() })
 }
 
 fn shown_argument(system: &SystemContext, argument: &RoutineArgument, defaults: bool) -> String {

@@ -132,6 +132,7 @@ impl Writer<'_, '_> {
         let mut first = left;
         while let Tree::BinaryOp { left, op: next, right } = unnested(first)
             && next == op
+            && !is_written_group(first)
         {
             operands.push(right);
             first = left;
@@ -253,6 +254,21 @@ impl Writer<'_, '_> {
         let all: Vec<_> = types.map(|ty| functions::typed_expr::TypedExpr::new(null.clone(), ty)).collect();
         resolve::common_type(&self.binder.cx(), &all, "").ok()
     }
+}
+
+/// Whether conditions stand in parentheses as they are written here for BETWEEN or IN, each in its own. They stay a group, so that a definition restored
+/// from a dump is written as it was.
+fn is_written_group(tree: &Tree) -> bool {
+    let Tree::Nested(inner) = tree else { return false };
+    let Tree::BinaryOp { op, .. } = inner.as_ref() else { return false };
+    let mut rest = inner.as_ref();
+    while let Tree::BinaryOp { left, op: next, right } = rest
+        && next == op
+        && matches!(right.as_ref(), Tree::Nested(_))
+    {
+        rest = left;
+    }
+    matches!(rest, Tree::Nested(_))
 }
 
 pub(super) fn unknown(name: &str) -> BindError {

@@ -43,7 +43,8 @@ impl Writer<'_, '_> {
             Tree::Function(function) => self.function(function, tree, level, indent),
             Tree::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr, data_type, format: None } => {
                 let named = named_type(data_type, &self.binder.settings)?;
-                match unnested(expr) {
+                // As in binding, an array in parentheses is cast as a whole.
+                match expr.as_ref() {
                     Tree::Array(array) if array.named && named.ty.is_array => self.array(&array.elem, Some(named.ty), level, indent),
                     expr => self.cast(part(expr)?, &named),
                 }
