@@ -41,6 +41,8 @@ struct Build<'a> {
     core: &'a Arc<Core>,
     maker: EntryMaker,
     table: RelationId,
+    /// Not so for the index of an open transaction, which has locked the table. Waiting for row locks could then mean waiting for that transaction itself.
+    has_writers: bool,
 }
 
 impl Core {
@@ -52,8 +54,12 @@ impl Core {
         if !matches!(index.scope, IndexScope::Local) {
             return Err(common::error::Report::unsupported("building a global index at a worker").into());
         }
-        self.writers.wait_for_version(table.storage, state.version(), OLD_WRITERS_LIMIT).await?;
-        let build = Build { core: self, maker: EntryMaker::with_pending_columns(&state, &table, &index)?, table: table.storage };
+        let has_writers = state.creator_of(index.storage).is_none();
+        if has_writers {
+            self.writers.wait_for_version(table.storage, state.version(), OLD_WRITERS_LIMIT).await?;
+        }
+        let build =
+            Build { core: self, maker: EntryMaker::with_pending_columns(&state, &table, &index)?, table: table.storage, has_writers };
         let mut entries = 0;
         for partition in self.owned(&state, table.storage) {
             let mut from = Some(partition.range.lo.clone());
@@ -103,7 +109,7 @@ impl Build<'_> {
         let (mut later, mut comes) = (Vec::new(), HashMap::new());
         let mut records: BTreeMap<Timestamp, Vec<Change>> = BTreeMap::new();
         for key in keys {
-            if !held.take_free(&LockKey::row(self.table, key.clone()), LockMode::ForUpdate) {
+            if self.has_writers && !held.take_free(&LockKey::row(self.table, key.clone()), LockMode::ForUpdate) {
                 later.push(key);
                 continue;
             }
