@@ -171,7 +171,7 @@ async fn check_foreign_keys(session: &mut Session, table: &Table, at: usize, ty:
         let (Some(child), Some(parent)) = (child, parent) else { continue };
         foreign_key::refuse_types(&child, &parent, &key)?;
         let Some(value) = value.filter(|_| key.is_validated) else { continue };
-        let value = format!("CAST(({value}) AS {ty})");
+        let value = format!("CAST(({value}) AS {})", type_name(ty));
         let new = Some((name.as_str(), value.as_str()));
         let child_source = alter_foreign_key::source_of(session, &child, new.filter(|_| Arc::ptr_eq(&child, &changed)));
         let parent_source = alter_foreign_key::source_of(session, &parent, new.filter(|_| Arc::ptr_eq(&parent, &changed)));

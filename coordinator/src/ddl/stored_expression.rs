@@ -84,7 +84,10 @@ fn with_type_name(part: &mut Expr, around: &Surroundings) -> Result<(), Report> 
         && !has_fields(data_type)
     {
         let named = sql::bind::type_name::named_type(data_type, &around.settings).map_err(|e| e.report())?;
-        *data_type = DataType::Custom(ObjectName::from(vec![Ident::new(named.ty.to_string())]), Vec::new());
+        // The name of a user-defined type may need its schema; pinning replaces it.
+        if named.ty.oid() < common::ids::FIRST_USER_OID {
+            *data_type = DataType::Custom(ObjectName::from(vec![Ident::new(named.ty.to_string())]), Vec::new());
+        }
     }
     Ok(())
 }

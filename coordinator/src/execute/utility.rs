@@ -219,7 +219,6 @@ fn apply_set(session: &mut Session, prepared: &Prepared, set: &Set) -> Result<St
             session.change_settings(false, |settings| settings.set("client_encoding", &charset_name.value))?;
         }
         Set::SetNamesDefault {} => session.change_settings(false, |settings| settings.reset("client_encoding"))?,
-        Set::SetTransaction { snapshot: Some(_), .. } => return Err(Report::unsupported("SET TRANSACTION SNAPSHOT")),
         Set::SetTransaction { modes, session: for_session, .. } => {
             transaction_control::set_modes(session, modes, prepared.statement.deferrable, *for_session)?;
         }
