@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
 use arrow::datatypes::{Field, Schema};
+use catalog::dependencies::Dependencies;
 use catalog::objects::{Enforcement, Generated, Table, View, ViewQuery};
 use catalog::roles::BOOTSTRAP;
 use catalog::state::CatalogState;
@@ -30,6 +31,10 @@ use crate::target_tree::TargetTree;
 /// The numbers of databases' views, above those of single sessions.
 const DATABASES: u64 = 1 << 63;
 
+/// With this many foreign keys to a table, what writing to it needs is worth keeping from one state to the next.
+const MANY_REFERENCES: usize = 16;
+
+type KeptTarget = Arc<(Arc<TargetTable>, Dependencies)>;
 type SchemaNames = Arc<[String]>;
 
 /// One catalog state as the coordinator uses it.
@@ -39,6 +44,8 @@ pub struct SchemaView {
     relations: Mutex<HashMap<Oid, Arc<RelationInfo>>>,
     system: Mutex<HashMap<(String, String), Arc<RelationInfo>>>,
     targets: Mutex<HashMap<Oid, Arc<TargetTable>>>,
+    /// Those with [`MANY_REFERENCES`], shared with earlier and later views.
+    kept_targets: Arc<Mutex<HashMap<Oid, KeptTarget>>>,
     trees: Mutex<HashMap<Oid, Arc<TargetTree>>>,
     divisions: Mutex<HashMap<Oid, Option<Arc<Division>>>>,
     routines: OnceLock<Arc<Routines>>,
@@ -66,6 +73,7 @@ impl SchemaView {
             relations: Mutex::default(),
             system: Mutex::default(),
             targets: Mutex::default(),
+            kept_targets: Arc::default(),
             trees: Mutex::default(),
             divisions: Mutex::default(),
             routines: OnceLock::new(),
@@ -80,7 +88,8 @@ impl SchemaView {
         } else {
             (Arc::new(signature::updated(self.routines(), &self.state, &state)), Arc::default())
         };
-        Self { routines: routines.into(), barred, ..Self::private(Arc::new(state), number) }
+        self.kept_targets.lock().retain(|oid, _| state.table(*oid).is_some());
+        Self { routines: routines.into(), barred, kept_targets: Arc::clone(&self.kept_targets), ..Self::private(Arc::new(state), number) }
     }
 
     /// One for each database, and one for each view that a single session sees.
@@ -118,7 +127,18 @@ impl SchemaView {
             return Ok(Some(Arc::clone(found)));
         }
         let Some(table) = self.state.table(oid) else { return Ok(None) };
-        let target = Arc::new(TargetTable::new(&self.state, &table, settings)?);
+        let kept = self.kept_targets.lock().get(&oid).cloned();
+        let target = match kept.filter(|kept| kept.1.hold_in(&self.state)) {
+            Some(kept) => Arc::clone(&kept.0),
+            None => {
+                let target = Arc::new(TargetTable::new(&self.state, &table, settings)?);
+                if target.foreign_keys.as_ref().is_some_and(|keys| keys.referenced_by.len() >= MANY_REFERENCES) {
+                    let dependencies = Dependencies::new(&self.state, [Lookup::Relation(oid)].into(), true);
+                    self.kept_targets.lock().insert(oid, Arc::new((Arc::clone(&target), dependencies)));
+                }
+                target
+            }
+        };
         self.targets.lock().insert(oid, Arc::clone(&target));
         Ok(Some(target))
     }
