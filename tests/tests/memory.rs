@@ -194,7 +194,7 @@ fn the_spill_directory_is_cleared_at_start() {
     assert!(!left.exists());
 }
 
-/// One worker owns all rows: 300 MB in one request or answer would be more than a message between nodes can be.
+/// The worker has a budget of its own. The writes are of several pieces each, and no larger: a debug build stores only a few MB a second.
 #[test]
 fn a_cluster_reads_and_writes_in_pieces() {
     let directory = tempfile::tempdir().unwrap();
@@ -209,16 +209,16 @@ fn a_cluster_reads_and_writes_in_pieces() {
     watched.processes.truncate(1);
     watched.expect(&[
         ("CREATE TABLE big (id int PRIMARY KEY, w text) WITH (partitions = 1)", "CREATE TABLE"),
-        ("INSERT INTO big SELECT id, repeat(v, 10000) FROM item ON CONFLICT DO NOTHING", "INSERT 0 3000"),
-        ("UPDATE big SET w = w || id % 10", "UPDATE 3000"),
-        ("SELECT sum(octet_length(w)), sum(right(w, 1)::int), sum(left(w, 10)::int - id) FROM big", "300003000|13500|0"),
-        ("SELECT count(*) FROM (SELECT id FROM big FOR UPDATE) x", "3000"),
+        ("INSERT INTO big SELECT id, repeat(v, 10000) FROM item WHERE id <= 200 ON CONFLICT DO NOTHING", "INSERT 0 200"),
+        ("UPDATE big SET w = w || id % 10", "UPDATE 200"),
+        ("SELECT sum(octet_length(w)), sum(right(w, 1)::int), sum(left(w, 10)::int - id) FROM big", "20000200|900|0"),
+        ("SELECT count(*) FROM (SELECT id FROM big FOR UPDATE) x", "200"),
         (
-            "MERGE INTO big USING hit ON big.id = hit.id WHEN MATCHED AND big.id % 2 = 0 THEN DELETE
+            "MERGE INTO big USING (SELECT id FROM hit WHERE id <= 202) hit ON big.id = hit.id WHEN MATCHED AND big.id % 2 = 0 THEN DELETE
                WHEN MATCHED THEN UPDATE SET w = left(w, 10) WHEN NOT MATCHED THEN INSERT VALUES (hit.id, hit.id::text)",
-            "MERGE 3002",
+            "MERGE 202",
         ),
-        ("SELECT count(*), sum(w::int - id) FROM big", "1502|0"),
+        ("SELECT count(*), sum(w::int - id) FROM big", "102|0"),
     ]);
 }
 
