@@ -147,7 +147,7 @@ fn check_transition(create: &CreateAggregate, transition: &Called, state: &Routi
 }
 
 fn check_initial(around: &Surroundings, initial: &str, ty: SqlType) -> Result<(), Report> {
-    let text = format!("CAST({} AS {ty})", quote_literal(initial));
+    let text = format!("CAST({} AS {})", quote_literal(initial), sql::pinning::type_name(ty));
     let bound = sql::bind_index_part(&text, &[], IndexPart::Expression, &around.settings);
     // Places in a text that nobody has written.
     bound.map(|_| ()).map_err(|error| Report { position: None, ..error.report() })
@@ -191,7 +191,7 @@ fn called(around: &Surroundings, function: &ObjectName, types: &[RoutineType], a
         // Of a polymorphic aggregate.
         None => types[0].clone(),
         Some(values) => {
-            let nulls: Vec<String> = values.iter().map(|ty| format!("CAST(NULL AS {ty})")).collect();
+            let nulls: Vec<String> = values.iter().map(|ty| format!("CAST(NULL AS {})", sql::pinning::type_name(*ty))).collect();
             let text = format!("{function}({})", nulls.join(", "));
             let bound = sql::bind_index_part(&text, &[], IndexPart::Expression, settings).map_err(|_| missing())?;
             RoutineType::Value(bound.ty.without_typmod())

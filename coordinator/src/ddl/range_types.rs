@@ -122,7 +122,7 @@ fn subtype(around: &Surroundings, options: &[UserDefinedTypeRangeOption]) -> Res
     let subtype = if subtype.alias.is_some() { subtype } else { subtype.without_typmod() };
     // It would serve GiST indexes: it is looked for, and not kept.
     if let Some(name) = difference {
-        let null = format!("NULL::{}", subtype.plain_name());
+        let null = format!("NULL::{}", sql::pinning::type_name(subtype.without_typmod()));
         let call = sql::bind_expression(&format!("{name}({null}, {null})"), &[], Scalar::Float8.into(), &around.settings);
         call.map_err(|error| Report { position: None, hint: None, ..error.report() })?;
     }
