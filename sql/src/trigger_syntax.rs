@@ -123,21 +123,7 @@ fn create(parser: &mut Parser<'_>) -> Parsed<CreateTrigger> {
     let characteristics = parser.parse_constraint_characteristics()?;
     let is_deferred = characteristics.as_ref().is_some_and(|c| c.initially == Some(DeferrableInitial::Deferred));
     let is_deferrable = characteristics.and_then(|c| c.deferrable).unwrap_or(is_deferred);
-    let mut referencing = Vec::new();
-    if accepts(parser, "REFERENCING") {
-        loop {
-            let is_new = accepts(parser, "NEW");
-            if !is_new && !accepts(parser, "OLD") {
-                break;
-            }
-            let is_table = accepts(parser, "TABLE");
-            if !is_table {
-                accepts(parser, "ROW");
-            }
-            let _ = parser.parse_keyword(Keyword::AS);
-            referencing.push(TransitionName { is_new, is_table, name: parser.parse_identifier()? });
-        }
-    }
+    let referencing = transition_names(parser)?;
     let mut is_row = false;
     if parser.parse_keyword(Keyword::FOR) {
         accepts(parser, "EACH");
@@ -175,6 +161,25 @@ fn create(parser: &mut Parser<'_>) -> Parsed<CreateTrigger> {
         arguments,
         referencing,
     })
+}
+
+fn transition_names(parser: &mut Parser<'_>) -> Parsed<Vec<TransitionName>> {
+    let mut referencing = Vec::new();
+    if accepts(parser, "REFERENCING") {
+        loop {
+            let is_new = accepts(parser, "NEW");
+            if !is_new && !accepts(parser, "OLD") {
+                break;
+            }
+            let is_table = accepts(parser, "TABLE");
+            if !is_table {
+                accepts(parser, "ROW");
+            }
+            let _ = parser.parse_keyword(Keyword::AS);
+            referencing.push(TransitionName { is_new, is_table, name: parser.parse_identifier()? });
+        }
+    }
+    Ok(referencing)
 }
 
 fn event(parser: &mut Parser<'_>) -> Parsed<TriggerEvent> {

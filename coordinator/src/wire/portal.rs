@@ -153,7 +153,7 @@ impl Client {
             State::Ready(parameters) => {
                 let guard = Guard::new(&self.session, writes(&prepared));
                 let work = cursor::rows_of(&mut self.session, &prepared, &prepared.bound.statement, &parameters);
-                (guard.run(&mut self.connection, work).await?, 0)
+                (guard.run(&mut self.connection, Box::pin(work)).await?, 0)
             }
             State::Started(result) => match *result {
                 StatementResult::Rows { rows: Rows::Batches(rows), .. } => (rows, 0),
@@ -215,7 +215,7 @@ impl Client {
                     self.complete(None);
                     return Ok(());
                 }
-                StatementResult::CopyIn(copy) => return self.copy_in(*copy).await,
+                StatementResult::CopyIn(copy) => return Box::pin(self.copy_in(*copy)).await,
                 StatementResult::CopyOut(copy) => return self.copy_out(copy).await,
             },
             State::Rows { cursor, tag } => (cursor, tag),

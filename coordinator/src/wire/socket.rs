@@ -3,7 +3,7 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -12,9 +12,13 @@ use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
+use tokio::time::Instant;
 use tokio_util::either::Either;
 
 use crate::settings::Keepalive;
+
+/// A client may send its messages and close its end at once. Their short statements still run; only one that computes this much longer is ended.
+const HANGUP_GRACE: Duration = Duration::from_millis(100);
 
 type Stream = Either<TcpStream, UnixStream>;
 
@@ -30,17 +34,21 @@ pub(super) struct Socket {
 
 /// Tells any thread whether the client has closed its end. It does not keep the socket open.
 #[derive(Clone, Debug)]
-pub(super) struct Hangup(Weak<Mutex<Stream>>);
+pub(super) struct Hangup {
+    stream: Weak<Mutex<Stream>>,
+    first_seen: OnceLock<Instant>,
+}
 
 impl Hangup {
     /// Does not block, and reads nothing.
     pub(super) fn has_happened(&self) -> bool {
-        let Some(stream) = self.0.upgrade() else { return true };
+        let Some(stream) = self.stream.upgrade() else { return true };
         let ready = match &*stream.lock() {
             Either::Left(tcp) => tokio::task::unconstrained(tcp.ready(Interest::READABLE)).now_or_never(),
             Either::Right(unix) => tokio::task::unconstrained(unix.ready(Interest::READABLE)).now_or_never(),
         };
         ready.is_some_and(|ready| ready.map_or(true, |ready| ready.is_read_closed()))
+            && *self.first_seen.get_or_init(Instant::now) + HANGUP_GRACE <= Instant::now()
     }
 }
 
@@ -68,7 +76,7 @@ impl Socket {
     }
 
     pub(super) fn hangup(&self) -> Hangup {
-        Hangup(Arc::downgrade(&self.stream))
+        Hangup { stream: Arc::downgrade(&self.stream), first_seen: OnceLock::new() }
     }
 
     /// Applies the session's settings; a Unix socket has no use for them.
