@@ -38,13 +38,11 @@ pub struct CoordinatorOptions {
     pub address: String,
     /// Connections at once; one more is refused with 53300.
     pub connections_max: usize,
-    /// Memory that the statements of this coordinator may use together, in bytes.
-    pub memory_bytes_max: usize,
 }
 
 impl Default for CoordinatorOptions {
     fn default() -> Self {
-        Self { name: "coordinator".to_owned(), address: String::new(), connections_max: 2_000, memory_bytes_max: 1 << 30 }
+        Self { name: "coordinator".to_owned(), address: String::new(), connections_max: 2_000 }
     }
 }
 
@@ -162,7 +160,7 @@ impl Coordinator {
         clock: Arc<dyn Clock>,
     ) -> Result<Arc<Self>, Report> {
         let public = cache.current().public();
-        let planner = Planner::new(options.memory_bytes_max)?;
+        let planner = Planner::new()?;
         Ok(Arc::new(Self {
             options,
             started_micros: clock.unix_micros(),

@@ -63,7 +63,7 @@ pub struct Planner {
 
 impl Planner {
     /// A planner whose statements share the budget of the process ([`memory::configure`]).
-    pub fn new(_memory_bytes_max: usize) -> Result<Self, Report> {
+    pub fn new() -> Result<Self, Report> {
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let mut config = memory::session_config().with_target_partitions(cores.max(2)).with_information_schema(false);
         let options = config.options_mut();

@@ -115,7 +115,7 @@ pub(crate) struct ClientArguments {
     /// Connections at once [default: 2000].
     #[arg(long, env = "PARTITA_CONNECTIONS_MAX", value_name = "N")]
     pub(crate) connections_max: Option<u64>,
-    /// The memory budget of this process, in MB: statements, and the caches of its workers [default: 1024].
+    /// The memory budget of this process, in MB: statements, and the caches of its workers [default: 2048].
     #[arg(long, env = "PARTITA_MEMORY_MB", value_name = "MB")]
     pub(crate) memory_mb: Option<u64>,
 }
@@ -168,7 +168,7 @@ pub(crate) struct WorkerArguments {
     /// Groups of this worker's partitions; can grow, not shrink [default: 4].
     #[arg(long, env = "PARTITA_GROUPS", value_name = "N")]
     pub(crate) groups: Option<u64>,
-    /// The memory budget of this process, in MB: fragments of statements, and caches [default: 1024].
+    /// The memory budget of this process, in MB: fragments of statements, and caches [default: 2048].
     #[arg(long, env = "PARTITA_MEMORY_MB", value_name = "MB")]
     pub(crate) memory_mb: Option<u64>,
     #[command(flatten)]

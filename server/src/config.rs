@@ -21,7 +21,7 @@ const GROUPS: u32 = 4;
 const GROUPS_MAX: u64 = 64;
 const CONNECTIONS: u64 = 2_000;
 const CONNECTIONS_MAX: u64 = 100_000;
-const MEMORY_MB: u64 = 1_024;
+const MEMORY_MB: u64 = 2_048;
 const MEMORY_MB_MIN: u64 = 64;
 const MEMORY_MB_MAX: u64 = 16 << 20;
 

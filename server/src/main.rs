@@ -3,12 +3,14 @@
 //!
 //! - [`arguments`]: the command line. [`config`]: what it, the environment, a file and the defaults come to.
 //! - [`data_directory`]: whose directory this is, and that no other process has it.
+//! - [`check`]: verifies a stopped node's directory.
 //! - [`nodes`]: what each kind of process consists of, how it starts and how it stops.
 //!
 //! Invariants: a process that cannot start says why in one line on stderr and ends with 1; one that is told to stop (SIGINT, SIGTERM)
 //! closes its storage cleanly and ends with 0. The one line on stdout says that it is ready, and where.
 
 mod arguments;
+mod check;
 mod config;
 mod data_directory;
 mod error;
@@ -63,7 +65,7 @@ fn run(arguments: Arguments) -> Result<(), ServerError> {
             Settings::Catalog(settings) => nodes::catalog::run(settings, stop).await,
             Settings::Worker(settings) => nodes::worker::run(settings, stop).await,
             Settings::Coordinator(settings) => nodes::coordinator::run(settings, stop).await,
-            Settings::Check { .. } => Err(ServerError::part("cannot check")(common::error::Report::unsupported("partita check"))),
+            Settings::Check { data } => check::run(&data),
             Settings::Certs { directory, hosts } => listeners::certs::run(&directory, &hosts),
         }
     })

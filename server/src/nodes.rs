@@ -8,7 +8,7 @@ pub(crate) mod coordinator;
 pub(crate) mod start;
 pub(crate) mod worker;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use common::clock::{Clock, SystemClock};
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::DynamicDirectory;
 use rpc::grpc::{CatalogClient, Membership};
+use storage::EngineOptions;
 use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 
@@ -27,21 +28,20 @@ use crate::error::ServerError;
 
 /// Clients' statements have this long to end when a coordinator stops.
 const CLIENTS_GRACE: Duration = Duration::from_secs(10);
-/// More than this is of no use to the storage.
-const STORAGE_BYTES_MAX: usize = 768 << 20;
-
 fn clock() -> Arc<dyn Clock> {
     Arc::new(SystemClock::new())
 }
 
-/// The part of a process's memory budget that its workers' memtables and caches get; statements get the rest.
-fn storage_share(memory_bytes: usize) -> usize {
-    (memory_bytes / 8 * 3).min(STORAGE_BYTES_MAX)
+/// The storage of one of a process's workers. Together they get 3/8 of the memory budget at most; statements get the rest.
+fn storage_options(directory: PathBuf, groups: u32, memory_bytes: usize, workers: u32) -> EngineOptions {
+    EngineOptions { groups, ..EngineOptions::new(directory) }.within(memory_bytes / 8 * 3 / workers as usize)
 }
 
-/// Gives the statements of this process their memory, and a place to spill to.
-fn limit_statements(memory_bytes: usize, spill_directory: &Path) -> Result<(), ServerError> {
-    query::memory::configure(memory_bytes, spill_directory).map_err(ServerError::part("cannot prepare the directory for spill files"))
+/// Gives the statements of this process what the storage leaves of its memory, and a place to spill to.
+fn limit_statements(memory_bytes: usize, storage_bytes: usize, spill_directory: &Path) -> Result<(), ServerError> {
+    // The storage of very many workers has a minimum that may exceed its share.
+    let bytes = memory_bytes.saturating_sub(storage_bytes).max(memory_bytes / 2);
+    query::memory::configure(bytes, spill_directory).map_err(ServerError::part("cannot prepare the directory for spill files"))
 }
 
 /// How a node talks to others.

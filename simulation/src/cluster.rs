@@ -184,7 +184,7 @@ impl Cluster {
             ..EngineOptions::new(PathBuf::from(format!("/worker-{number}")))
         };
         let directory = self.directory_of(link);
-        let opened = Worker::open_over(options, format!("worker-{number}"), catalog, cache, directory, Arc::clone(&self.clock));
+        let opened = Worker::open(options, format!("worker-{number}"), catalog, cache, directory, Arc::clone(&self.clock));
         let worker = opened.await?;
         self.registry.set_worker(place, worker.id(), Arc::clone(&worker) as Arc<dyn WorkerApi>);
         Ok(())

@@ -42,4 +42,4 @@ mod writers;
 mod writes;
 
 pub use error::WorkerError;
-pub use worker::{Worker, WorkerOptions};
+pub use worker::Worker;

@@ -3,7 +3,6 @@
 pub(crate) mod identity;
 mod maintenance;
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -35,17 +34,6 @@ use crate::participants::Participants;
 use crate::scan::StorageScan;
 use crate::sizes::Sizes;
 
-/// How to open a worker.
-#[derive(Clone, Debug)]
-pub struct WorkerOptions {
-    /// The data directory; made if it is not there.
-    pub data: PathBuf,
-    /// Where its rpc server listens; empty for one inside the catalog's process.
-    pub address: String,
-    /// How many groups its partitions are spread over. Never fewer than the directory was made with.
-    pub groups: u32,
-}
-
 /// A worker. Dropping it without [`Worker::shut_down`] is like a crash, except that what is queued is still written.
 #[derive(Debug)]
 pub struct Worker {
@@ -57,19 +45,8 @@ pub struct Worker {
 
 impl Worker {
     /// Opens the storage, registers at the catalog, takes up what was open, and starts the worker's tasks.
+    /// `address` is where its rpc server listens; empty for a worker inside the catalog's process.
     pub async fn open(
-        options: WorkerOptions,
-        catalog: Arc<dyn CatalogApi>,
-        cache: Arc<CatalogCache>,
-        directory: Arc<dyn WorkerDirectory>,
-        clock: Arc<dyn Clock>,
-    ) -> Result<Arc<Self>, Report> {
-        let engine = EngineOptions { groups: options.groups, ..EngineOptions::new(&options.data) };
-        Self::open_over(engine, options.address, catalog, cache, directory, clock).await
-    }
-
-    /// As [`Self::open`], over any storage.
-    pub async fn open_over(
         engine_options: EngineOptions,
         address: String,
         catalog: Arc<dyn CatalogApi>,

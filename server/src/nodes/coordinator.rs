@@ -19,7 +19,7 @@ pub(crate) async fn run(settings: CoordinatorSettings, stop: CancellationToken) 
     let address = listeners::advertised(nodes_port.address, settings.advertise.as_deref())?;
     // A coordinator has no data directory. Its address is its own, and the next one there clears what a crash has left.
     let spill = std::env::temp_dir().join(format!("partita-spill-{}-{}", rustix::process::geteuid().as_raw(), clients.address()));
-    nodes::limit_statements(settings.client.memory_bytes_max, &spill)?;
+    nodes::limit_statements(settings.client.memory_bytes_max, 0, &spill)?;
     let beside = CancellationToken::new();
     let _stop_beside = beside.clone().drop_guard();
     let Some(nodes::Joined { catalog, cache, directory }) = nodes::join(&settings.join, &membership, &stop, &beside).await? else {
@@ -45,6 +45,5 @@ pub(super) fn options(settings: &ClientSettings) -> CoordinatorOptions {
         address: String::new(),
         name: format!("coordinator-{}", uuid::Uuid::new_v4()),
         connections_max: settings.connections_max,
-        memory_bytes_max: settings.memory_bytes_max,
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ::catalog::client::CatalogCache;
 use ::catalog::service::holds_partitions;
 use ::coordinator::coordinator::Coordinator;
-use ::worker::{Worker, WorkerOptions};
+use ::worker::Worker;
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::{DynamicDirectory, WorkerDirectory};
 use rpc::worker_api::WorkerApi;
@@ -21,8 +21,8 @@ pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Res
     let clients = Clients::bind(&settings.client).await?;
     let data = DataDirectory::claim(&settings.data, Kind::Start)?;
     let count = data.workers(settings.workers)?;
-    let storage_bytes = nodes::storage_share(settings.client.memory_bytes_max);
-    nodes::limit_statements(settings.client.memory_bytes_max - storage_bytes, &data.part("spill"))?;
+    let storage = |number| nodes::storage_options(data.worker(number), settings.groups, settings.client.memory_bytes_max, count);
+    nodes::limit_statements(settings.client.memory_bytes_max, storage(1).memory_bytes_max() * count as usize, &data.part("spill"))?;
     let clock = nodes::clock();
     let service = nodes::open_catalog(&data, Arc::clone(&clock))?;
     let state = service.state();
@@ -44,9 +44,10 @@ pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Res
         .map_err(ServerError::part("cannot start the coordinator"))?;
     let mut workers = Workers(Vec::new());
     for number in 1..=count {
-        let options = WorkerOptions { data: data.worker(number), address: String::new(), groups: settings.groups };
         let shared: Arc<dyn WorkerDirectory> = Arc::clone(&directory) as _;
-        match Box::pin(Worker::open(options, Arc::clone(&catalog), Arc::clone(&cache), shared, Arc::clone(&clock))).await {
+        match Box::pin(Worker::open(storage(number), String::new(), Arc::clone(&catalog), Arc::clone(&cache), shared, Arc::clone(&clock)))
+            .await
+        {
             Ok(worker) => {
                 directory.set_local(worker.id(), Arc::clone(&worker) as Arc<dyn WorkerApi>);
                 workers.0.push(worker);

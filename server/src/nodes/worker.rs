@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ::worker::{Worker, WorkerOptions};
+use ::worker::Worker;
 use rpc::directory::WorkerDirectory;
 use rpc::grpc::Served;
 use rpc::worker_api::WorkerApi;
@@ -19,17 +19,16 @@ pub(crate) async fn run(settings: WorkerSettings, stop: CancellationToken) -> Re
     let address = listeners::advertised(bound.address, settings.advertise.as_deref())?;
     let data = DataDirectory::claim(&settings.data, Kind::Worker)?;
     data.require(&data.part("worker"))?;
-    let storage_bytes = nodes::storage_share(settings.memory_bytes_max);
-    nodes::limit_statements(settings.memory_bytes_max - storage_bytes, &data.part("spill"))?;
+    let storage = nodes::storage_options(data.part("worker"), settings.groups, settings.memory_bytes_max, 1);
+    nodes::limit_statements(settings.memory_bytes_max, storage.memory_bytes_max(), &data.part("spill"))?;
     // What runs beside must outlive the worker's own end, which needs the catalog and other workers.
     let beside = CancellationToken::new();
     let _stop_beside = beside.clone().drop_guard();
     let Some(nodes::Joined { catalog, cache, directory }) = nodes::join(&settings.join, &membership, &stop, &beside).await? else {
         return Ok(());
     };
-    let options = WorkerOptions { data: data.part("worker"), address: address.clone(), groups: settings.groups };
     let shared: Arc<dyn WorkerDirectory> = Arc::clone(&directory) as _;
-    let opened = Box::pin(Worker::open(options, catalog, Arc::clone(&cache), shared, nodes::clock())).await;
+    let opened = Box::pin(Worker::open(storage, address.clone(), catalog, Arc::clone(&cache), shared, nodes::clock())).await;
     let worker = opened.map_err(ServerError::part("cannot open the worker"))?;
     data.set_complete()?;
     directory.set_local(worker.id(), Arc::clone(&worker) as Arc<dyn WorkerApi>);

@@ -25,7 +25,7 @@ impl Core {
         let engine = Arc::clone(&self.engine);
         let done = common::tasks::blocking(move || match task {
             StorageTask::Checkpoint => engine.checkpoint(),
-            StorageTask::Compact(_) => engine.checkpoint(),
+            StorageTask::Compact(_) => engine.compact(),
         });
         done.await.map_err(|error| WorkerError::Background(error.to_string()))?.map_err(|error| error.report())
     }

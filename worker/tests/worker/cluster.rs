@@ -127,7 +127,7 @@ impl Cluster {
             let (address, clock) = (format!("worker-{number}"), Arc::clone(&self.clock) as Arc<dyn Clock>);
             let directory = Arc::clone(&self.directory) as Arc<dyn WorkerDirectory>;
             let catalog = Arc::clone(&self.service) as Arc<dyn CatalogApi>;
-            match Worker::open_over(options, address, catalog, Arc::clone(&self.cache), directory, clock).await {
+            match Worker::open(options, address, catalog, Arc::clone(&self.cache), directory, clock).await {
                 Ok(worker) => {
                     self.directory.0.lock().insert(worker.id(), Arc::clone(&worker));
                     return worker;
