@@ -26,6 +26,8 @@ use serde::{Deserialize, Serialize};
 
 /// The largest display scale of a result, as in PostgreSQL.
 pub const MAX_DISPLAY_SCALE: u16 = 16383;
+/// Twice the digits that a numeric can have before its point. A damaged exponent must not make a number of billions of digits.
+const EXPONENT_MAX: u32 = 1 << 18;
 
 /// A value of type numeric. Finite values carry a display scale: the digits after the point that are printed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -169,6 +171,9 @@ impl Numeric {
             *to = from ^ flip;
         }
         let exponent = (u32::from_be_bytes(exponent) ^ 0x8000_0000).cast_signed();
+        if exponent.unsigned_abs() > EXPONENT_MAX {
+            return None;
+        }
         let mut digits = Vec::new();
         let mut at = 5;
         loop {

@@ -1,0 +1,4 @@
+//! Messages between nodes.
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|input: &[u8]| rpc::grpc::fuzzing::envelope(input));
