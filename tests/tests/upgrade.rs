@@ -9,13 +9,15 @@ use tests::client::Address;
 use tests::partita::{Cluster, Partita, command};
 use tests::process::{Process, Signal};
 
+const FORMATS: [&str; 2] = ["format-1", "format-2"];
+
 fn fixtures() -> PathBuf {
     tests::crate_directory().join("fixtures")
 }
 
-fn unpack(name: &str) -> tempfile::TempDir {
+fn unpack(format: &str, name: &str) -> tempfile::TempDir {
     let directory = tempfile::Builder::new().prefix("partita-upgrade-").tempdir().unwrap();
-    let archive = fixtures().join(format!("format-1/{name}.tar.gz"));
+    let archive = fixtures().join(format!("{format}/{name}.tar.gz"));
     assert!(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(directory.path()).status().unwrap().success());
     directory
 }
@@ -26,56 +28,64 @@ fn assert_checks(data: &Path) {
 }
 
 /// The server answers as the release did that wrote the directory.
-fn assert_answers(address: &Address, log: impl Fn() -> String) {
+fn assert_answers(format: &str, address: &Address, log: impl Fn() -> String) {
     let script = r#"psql -X -At -d "$0" -f - < "$1" 2>&1"#;
     let output = Command::new("sh").args(["-c", script, &address.dsn()]).arg(fixtures().join("questions.sql")).output().unwrap();
-    let expected = std::fs::read_to_string(fixtures().join("format-1/answers.txt")).unwrap();
+    let expected = std::fs::read_to_string(fixtures().join(format).join("answers.txt")).unwrap();
     assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{}", log());
 }
 
-fn one_process_opens(name: &str) {
-    let directory = unpack(name);
+fn one_process_opens(format: &str, name: &str) {
+    let directory = unpack(format, name);
     assert_checks(&directory.path().join("data"));
     Partita::start(directory.path(), 2).unwrap().stop();
     assert_checks(&directory.path().join("data"));
     let partita = Partita::start(directory.path(), 2).unwrap();
-    assert_answers(partita.address(), || partita.process.log_end());
+    assert_answers(format, partita.address(), || partita.process.log_end());
 }
 
-fn a_cluster_opens(name: &str) {
-    let directory = unpack(name);
+fn a_cluster_opens(format: &str, name: &str) {
+    let directory = unpack(format, name);
     let parts = ["catalog", "worker-1", "worker-2"].map(|part| directory.path().join(part));
     parts.iter().for_each(|part| assert_checks(part));
     let cluster = Cluster::start(directory.path(), 2).unwrap();
-    assert_answers(cluster.address(), || cluster.log_end());
+    assert_answers(format, cluster.address(), || cluster.log_end());
     drop(cluster);
     parts.iter().for_each(|part| assert_checks(part));
 }
 
 #[test]
 fn one_process_that_was_stopped() {
-    one_process_opens("start-stopped");
+    for format in FORMATS {
+        one_process_opens(format, "start-stopped");
+    }
 }
 
 #[test]
 fn one_process_that_was_killed() {
-    one_process_opens("start-killed");
+    for format in FORMATS {
+        one_process_opens(format, "start-killed");
+    }
 }
 
 #[test]
 fn a_cluster_that_was_stopped() {
-    a_cluster_opens("cluster-stopped");
+    for format in FORMATS {
+        a_cluster_opens(format, "cluster-stopped");
+    }
 }
 
 #[test]
 fn a_cluster_that_was_killed() {
-    a_cluster_opens("cluster-killed");
+    for format in FORMATS {
+        a_cluster_opens(format, "cluster-killed");
+    }
 }
 
 /// Each start is killed a little later than the one before, until one has got ready.
 #[test]
 fn the_migration_can_be_killed_again_and_again() {
-    let directory = unpack("start-killed");
+    let directory = unpack(FORMATS[0], "start-killed");
     let data = directory.path().join("data");
     let mut life = Duration::from_millis(5);
     loop {
@@ -91,5 +101,5 @@ fn the_migration_can_be_killed_again_and_again() {
         assert!(life < Duration::from_secs(60), "{}", process.log_end());
     }
     let partita = Partita::start(directory.path(), 2).unwrap();
-    assert_answers(partita.address(), || partita.process.log_end());
+    assert_answers(FORMATS[0], partita.address(), || partita.process.log_end());
 }
