@@ -103,7 +103,7 @@ impl<'a> Watched<'a> {
                 answer.rows.into_iter().map(row).collect::<Vec<_>>().join("\n")
             }
             Err(ClientError::Server(report)) => {
-                println!("{sql}: {report} {:?}", report.detail);
+                eprintln!("{sql}: {report} {:?}", report.detail);
                 report.code
             }
             Err(error) => panic!("{sql}: {error}"),
