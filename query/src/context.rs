@@ -15,6 +15,8 @@ use crate::read_log::ReadLog;
 #[derive(Clone)]
 pub struct StatementContext {
     pub catalog: Arc<CatalogState>,
+    /// The catalog without the transaction's own schema changes, if it has any and keeps a snapshot: the indexes that it has built are newer than that.
+    pub committed: Option<Arc<CatalogState>>,
     pub directory: Arc<dyn WorkerDirectory>,
     pub read: Reading,
     pub settings: SessionSettings,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use async_trait::async_trait;
 use catalog::objects::{IndexScope, Maintenance, Partitioning, Table};
+use catalog::state::CatalogState;
 use common::ids::{Oid, Timestamp};
 use common::row::{ROW_KEY, ROW_VERSION};
 use common::types::{Scalar, SqlType};
@@ -127,16 +128,22 @@ impl TableProvider for PartitaTable {
             return Ok(Arc::new(EmptyExec::new(schema)));
         }
         let limit = if filters.is_empty() { limit } else { None };
-        // An index has no entries for row versions that were replaced before it was built; building one raises the table's epochs.
-        let raised_at = statement.catalog.partition_map(table.storage).map(|map| map.raised_at);
-        let predates_indexes = matches!(statement.read.at, ReadAt::Snapshot(at) if Some(at) < raised_at);
         for way in access::choose(&statement.catalog, &table, &conditions).map_err(raise)? {
-            if (matches!(way.structure, Structure::Table) || !predates_indexes) && is_fresh(&way, &statement).await? {
+            if !is_newer_than_snapshot(&way, &table, &statement) && is_fresh(&way, &statement).await? {
                 return plan(&statement, &table, way, columns, schema, limit);
             }
         }
         Err(DataFusionError::Internal("no way to read the table".into()))
     }
+}
+
+/// An index has no entries for row versions that were replaced before it was built; building one raises the table's epochs.
+fn is_newer_than_snapshot(way: &Access, table: &Table, statement: &StatementContext) -> bool {
+    let (Structure::LocalIndex(index) | Structure::GlobalIndex(index)) = &way.structure else { return false };
+    let raised_at = statement.catalog.partition_map(table.storage).map(|map| map.raised_at);
+    let is_own =
+        |committed: &Arc<CatalogState>| committed.table(table.oid).is_some() && committed.table_of_storage(index.storage).is_none();
+    matches!(statement.read.at, ReadAt::Snapshot(at) if Some(at) < raised_at) || statement.committed.as_ref().is_some_and(is_own)
 }
 
 /// Whether an access may answer the statement: an asynchronous index must have caught up.

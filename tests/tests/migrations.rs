@@ -162,6 +162,19 @@ fn a_snapshot_older_than_an_index_finds_its_rows() {
     }
 }
 
+#[test]
+fn a_transaction_finds_the_rows_of_its_snapshot_after_building_an_index() {
+    let (_directory, _partita, mut writer, mut builder) = two_sessions();
+    for scope in ["local", "global"] {
+        run(&mut writer, "UPDATE t SET v = id");
+        run(&mut builder, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM t");
+        run(&mut writer, "UPDATE t SET v = 10 WHERE id = 1");
+        run(&mut builder, &format!("CREATE INDEX ON t (v) WITH (scope = {scope})"));
+        assert_eq!(builder.execute("SELECT id FROM t WHERE v = 1").unwrap().rows, [[Some("1".to_owned())]], "{scope}");
+        run(&mut builder, "ROLLBACK");
+    }
+}
+
 /// The rows of a table that the transaction has written are indexed in pieces.
 #[test]
 fn a_new_unique_index_finds_duplicates_that_are_far_apart() {

@@ -58,6 +58,7 @@ pub async fn statement_context(session: &Session, view: &Arc<SchemaView>) -> Res
     let (snapshot, read) = read_context(session, view.state().version()).await?;
     Ok(Arc::new(StatementContext {
         catalog: Arc::clone(view.state()),
+        committed: session.schema_changes.as_ref().and(session.transaction.snapshot()).map(|_| coordinator.state()),
         directory: Arc::clone(&coordinator.directory),
         read,
         settings: session.expression_settings(),
