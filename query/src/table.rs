@@ -169,7 +169,7 @@ async fn is_fresh(way: &Access, statement: &StatementContext) -> Result<bool> {
     let at = at.max(Timestamp(Timestamp::MIN.0 + 1));
     for WorkerPieces { worker, .. } in &way.workers {
         let worker = statement.directory.worker(*worker).map_err(raise)?;
-        if !worker.index_fresh(statement.catalog.version(), index.oid, at, INDEX_WAIT_MS).await.map_err(raise)? {
+        if !worker.index_fresh(statement.catalog.version(), index.oid, index.storage, at, INDEX_WAIT_MS).await.map_err(raise)? {
             return Ok(false);
         }
     }

@@ -412,6 +412,8 @@ pub struct IndexLag {
 pub struct IndexFeedRequest {
     pub catalog_version: CatalogVersion,
     pub index: Oid,
+    /// The key space that is fed. An index that is rebuilt gets another one, whose watermark the feed of the old one must not move.
+    pub storage: RelationId,
     pub source: (WorkerId, GroupId),
     /// The watermark that the sender believes the receiver to have; another one makes the receiver answer its own and change nothing.
     pub after: Timestamp,
@@ -493,9 +495,9 @@ pub trait WorkerApi: Send + Sync {
     async fn keep_alive(&self, transactions: Vec<TransactionId>) -> Answer<()>;
     /// Takes a batch of an asynchronous index's changes; answers the watermark that is durable now.
     async fn index_feed(&self, request: IndexFeedRequest) -> Answer<Timestamp>;
-    /// Waits until the index partitions that this worker owns have seen every source up to `at`, at most `wait_ms`; answers whether they have. The index is
-    /// that of `version` or a later one: an index whose table was written anew has other entries.
-    async fn index_fresh(&self, version: CatalogVersion, index: Oid, at: Timestamp, wait_ms: u32) -> Answer<bool>;
+    /// Waits until the index partitions that this worker owns have seen every source up to `at`, at most `wait_ms`; answers whether they have. The
+    /// answer is about the entries in `storage`: it is `false` once the index has another key space.
+    async fn index_fresh(&self, version: CatalogVersion, index: Oid, storage: RelationId, at: Timestamp, wait_ms: u32) -> Answer<bool>;
     /// How far asynchronous indexes are behind the partitions that this worker owns.
     async fn index_lag(&self) -> Answer<Vec<IndexLag>>;
     /// Builds a new local index over the rows of the partitions that this worker owns (idempotent); answers the number of entries, or the

@@ -233,8 +233,8 @@ impl WorkerApi for Client {
         self.call("index_feed", |worker| async move { worker.index_feed(request).await }).await
     }
 
-    async fn index_fresh(&self, version: CatalogVersion, index: Oid, at: Timestamp, wait_ms: u32) -> Answer<bool> {
-        self.call("index_fresh", move |worker| async move { worker.index_fresh(version, index, at, wait_ms).await }).await
+    async fn index_fresh(&self, version: CatalogVersion, index: Oid, storage: RelationId, at: Timestamp, wait_ms: u32) -> Answer<bool> {
+        self.call("index_fresh", move |worker| async move { worker.index_fresh(version, index, storage, at, wait_ms).await }).await
     }
 
     async fn index_lag(&self) -> Answer<Vec<IndexLag>> {

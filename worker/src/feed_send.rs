@@ -194,6 +194,7 @@ impl Sender {
         IndexFeedRequest {
             catalog_version: self.version,
             index: self.index,
+            storage: self.storage,
             source,
             after,
             up_to,

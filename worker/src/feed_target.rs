@@ -94,7 +94,8 @@ impl Core {
     /// See [`rpc::worker_api::WorkerApi::index_feed`].
     pub(crate) async fn take_feed(self: &Arc<Self>, request: IndexFeedRequest) -> Result<Timestamp> {
         let state = self.state(request.catalog_version).await?;
-        let index = state.index(request.index).ok_or(WorkerError::UnknownIndex(request.index))?;
+        let index =
+            state.index(request.index).filter(|index| index.storage == request.storage).ok_or(WorkerError::UnknownIndex(request.index))?;
         let turn = self.mark(index.storage, request.source).turn;
         let _turn = turn.lock().await;
         let mut mark = self.mark(index.storage, request.source);
@@ -179,7 +180,14 @@ impl Core {
     }
 
     /// See [`rpc::worker_api::WorkerApi::index_fresh`].
-    pub(crate) async fn index_fresh(&self, version: CatalogVersion, index: Oid, at: Timestamp, wait_ms: u32) -> Result<bool> {
+    pub(crate) async fn index_fresh(
+        &self,
+        version: CatalogVersion,
+        index: Oid,
+        storage: RelationId,
+        at: Timestamp,
+        wait_ms: u32,
+    ) -> Result<bool> {
         let limit = Duration::from_millis(u64::from(wait_ms)).min(FRESH_WAIT_MAX);
         let _known = self.state(version).await?;
         let mut moved = self.marks.moved.subscribe();
@@ -187,6 +195,9 @@ impl Core {
             loop {
                 let state = self.cache.current();
                 let index = state.index(index).ok_or(WorkerError::UnknownIndex(index))?;
+                if index.storage != storage {
+                    return Ok(false);
+                }
                 let marks: Vec<Mark> = self.sources(&state, &index).into_iter().map(|source| self.mark(index.storage, source)).collect();
                 if marks.iter().all(|mark| mark.watermark >= at) {
                     return Ok(!marks.iter().any(|mark| mark.gap.has(at, self.engine.oldest_snapshot())));

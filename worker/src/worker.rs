@@ -213,8 +213,8 @@ impl WorkerApi for Worker {
         Ok(self.core.take_feed(request).await?)
     }
 
-    async fn index_fresh(&self, version: CatalogVersion, index: Oid, at: Timestamp, wait_ms: u32) -> Answer<bool> {
-        Ok(self.core.index_fresh(version, index, at, wait_ms).await?)
+    async fn index_fresh(&self, version: CatalogVersion, index: Oid, storage: RelationId, at: Timestamp, wait_ms: u32) -> Answer<bool> {
+        Ok(self.core.index_fresh(version, index, storage, at, wait_ms).await?)
     }
 
     async fn index_lag(&self) -> Answer<Vec<IndexLag>> {

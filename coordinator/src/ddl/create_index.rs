@@ -428,7 +428,7 @@ async fn async_entries(session: &Session, state: &CatalogState, index: &Index) -
     workers.dedup();
     for worker in workers {
         let mut attempts = 0;
-        while !session.coordinator.worker(worker)?.index_fresh(state.version(), index.oid, now, FRESH_WAIT_MS).await? {
+        while !session.coordinator.worker(worker)?.index_fresh(state.version(), index.oid, index.storage, now, FRESH_WAIT_MS).await? {
             attempts += 1;
             if attempts >= FRESH_ATTEMPTS {
                 return Err(Report::new(SqlState::QUERY_CANCELED, format!("index \"{}\" did not become complete in time", index.name)));

@@ -52,7 +52,7 @@ pub(crate) enum WorkerCall {
     VoteOf(TransactionId),
     KeepAlive(Vec<TransactionId>),
     IndexFeed(IndexFeedRequest),
-    IndexFresh { version: CatalogVersion, index: Oid, at: Timestamp, wait_ms: u32 },
+    IndexFresh { version: CatalogVersion, index: Oid, storage: RelationId, at: Timestamp, wait_ms: u32 },
     IndexLag,
     BuildIndex(CatalogVersion, Oid),
     Sizes(Vec<(RelationId, PartitionId)>),

@@ -137,8 +137,8 @@ impl WorkerApi for WorkerClient {
         self.call(WorkerCall::IndexFeed(request)).await
     }
 
-    async fn index_fresh(&self, version: CatalogVersion, index: Oid, at: Timestamp, wait_ms: u32) -> Answer<bool> {
-        self.call(WorkerCall::IndexFresh { version, index, at, wait_ms }).await
+    async fn index_fresh(&self, version: CatalogVersion, index: Oid, storage: RelationId, at: Timestamp, wait_ms: u32) -> Answer<bool> {
+        self.call(WorkerCall::IndexFresh { version, index, storage, at, wait_ms }).await
     }
 
     async fn index_lag(&self) -> Answer<Vec<IndexLag>> {

@@ -186,7 +186,9 @@ async fn call_worker(worker: &dyn WorkerApi, call: WorkerCall) -> Envelope {
         WorkerCall::VoteOf(transaction) => answered(worker.vote_of(transaction).await),
         WorkerCall::KeepAlive(transactions) => answered(worker.keep_alive(transactions).await),
         WorkerCall::IndexFeed(request) => answered(worker.index_feed(request).await),
-        WorkerCall::IndexFresh { version, index, at, wait_ms } => answered(worker.index_fresh(version, index, at, wait_ms).await),
+        WorkerCall::IndexFresh { version, index, storage, at, wait_ms } => {
+            answered(worker.index_fresh(version, index, storage, at, wait_ms).await)
+        }
         WorkerCall::IndexLag => answered(worker.index_lag().await),
         WorkerCall::BuildIndex(version, index) => answered(worker.build_index(version, index).await),
         WorkerCall::Sizes(partitions) => answered(worker.sizes(partitions).await),

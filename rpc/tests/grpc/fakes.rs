@@ -263,7 +263,7 @@ impl WorkerApi for FakeWorker {
         Ok(request.up_to)
     }
 
-    async fn index_fresh(&self, _: CatalogVersion, _: Oid, _: Timestamp, wait_ms: u32) -> Answer<bool> {
+    async fn index_fresh(&self, _: CatalogVersion, _: Oid, _: RelationId, _: Timestamp, wait_ms: u32) -> Answer<bool> {
         Ok(wait_ms > 0)
     }
 

@@ -137,8 +137,8 @@ async fn reads_cross_the_network() {
     let sizes = client.sizes(vec![(RelationId(8), PartitionId(7)), (RelationId(9), PartitionId(1))]).await.unwrap();
     assert_eq!(sizes.iter().map(|s| (s.rows, s.bytes)).collect::<Vec<_>>(), [(8, 7), (9, 1)]);
     assert_eq!(client.index_lag().await.unwrap(), vec![fakes::index_lag()]);
-    assert!(client.index_fresh(CatalogVersion(1), Oid(20000), Timestamp(1), 500).await.unwrap());
-    assert!(!client.index_fresh(CatalogVersion(1), Oid(20000), Timestamp(1), 0).await.unwrap());
+    assert!(client.index_fresh(CatalogVersion(1), Oid(20000), RelationId(9), Timestamp(1), 500).await.unwrap());
+    assert!(!client.index_fresh(CatalogVersion(1), Oid(20000), RelationId(9), Timestamp(1), 0).await.unwrap());
     node.stop().await;
 }
 
@@ -248,7 +248,16 @@ async fn writes_cross_the_network() {
     let change = IndexFeedChange { partition: PARTITION, at: Timestamp(6), key: Bytes::from_static(b"k"), value: None };
     let source = (WorkerId(1), GroupId(2));
     let (after, up_to) = (Timestamp(5), Timestamp(6));
-    let feed = IndexFeedRequest { catalog_version, index: Oid(20000), source, after, up_to, changes: vec![change], ends_rebuild: true };
+    let feed = IndexFeedRequest {
+        catalog_version,
+        index: Oid(20000),
+        storage: RelationId(9),
+        source,
+        after,
+        up_to,
+        changes: vec![change],
+        ends_rebuild: true,
+    };
     assert_eq!(client.index_feed(feed.clone()).await.unwrap(), Timestamp(6));
     worker.assert_last(&feed);
 

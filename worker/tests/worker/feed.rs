@@ -8,7 +8,7 @@ use bytes::Bytes;
 use catalog::changes::Change;
 use catalog::objects::{Index, Maintenance, PartitionMap};
 use common::datum::Datum;
-use common::ids::{Oid, Timestamp, WorkerId};
+use common::ids::{GroupId, Oid, RelationId, Timestamp, WorkerId};
 use rpc::worker_api::*;
 
 use crate::cluster::{Cluster, SMALL_BYTES, TestTable, entry_key, n_of, row, until};
@@ -18,7 +18,7 @@ async fn fresh(cluster: &Cluster, index: &Index, at: Timestamp, workers: u32) {
     for number in 1..=workers {
         let mut is_fresh = false;
         for _ in 0..10 {
-            is_fresh = cluster.worker(number).index_fresh(cluster.version(), index.oid, at, 2_000).await.unwrap();
+            is_fresh = cluster.worker(number).index_fresh(cluster.version(), index.oid, index.storage, at, 2_000).await.unwrap();
             if is_fresh {
                 break;
             }
@@ -118,7 +118,7 @@ async fn transactions_are_fed_when_they_are_decided() {
         at = at.max(vote);
     }
     let voted = cluster.now().await;
-    let held_up = first.index_fresh(cluster.version(), index.oid, voted, 300).await.unwrap();
+    let held_up = first.index_fresh(cluster.version(), index.oid, index.storage, voted, 300).await.unwrap();
     assert!(!held_up, "a vote without a decision holds the closed timestamp back");
     keeping.abort();
     for worker in [&first, &second] {
@@ -240,8 +240,8 @@ async fn the_log_is_let_go_while_an_owner_is_away_and_the_index_is_rebuilt() {
         // Only a timestamp after the rebuild's snapshot is fresh.
         let is_fresh = async |at| {
             let (first, second) = (cluster.worker(1), cluster.worker(2));
-            first.index_fresh(cluster.version(), index.oid, at, 2_000).await.unwrap()
-                && second.index_fresh(cluster.version(), index.oid, at, 2_000).await.unwrap()
+            first.index_fresh(cluster.version(), index.oid, index.storage, at, 2_000).await.unwrap()
+                && second.index_fresh(cluster.version(), index.oid, index.storage, at, 2_000).await.unwrap()
         };
         until(async || is_fresh(cluster.now().await).await).await;
         cluster.put(&table, here, Some(row(here, Some(999), "")), Precondition::None).await;
@@ -255,4 +255,26 @@ async fn the_log_is_let_go_while_an_owner_is_away_and_the_index_is_rebuilt() {
             assert!(read.is_err(), "the index lacks a deletion at a snapshot that can still be read");
         }
     }
+}
+
+/// The feed of an index's old key space may still be sending when its table has been rewritten.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_feed_of_another_key_space_moves_no_watermark() {
+    let cluster = Cluster::start(1).await;
+    let table = cluster.table(1).await;
+    let index = cluster.index(&table, false, Some(Maintenance::Async)).await;
+    let (worker, at, old) = (cluster.worker(1), cluster.now().await, RelationId(cluster.id().await));
+    fresh(&cluster, &index, at, 1).await;
+    let request = IndexFeedRequest {
+        catalog_version: cluster.version(),
+        index: index.oid,
+        storage: old,
+        source: (WorkerId(1), GroupId(0)),
+        after: Timestamp::MIN,
+        up_to: Timestamp::MAX,
+        changes: Vec::new(),
+        ends_rebuild: false,
+    };
+    assert!(worker.index_feed(request).await.is_err());
+    assert!(!worker.index_fresh(cluster.version(), index.oid, old, at, 0).await.unwrap());
 }
