@@ -1,18 +1,31 @@
 //! What a machine can check of the architecture and the conventions.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod imports;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use cargo_metadata::{Metadata, MetadataCommand};
+use cargo_metadata::{Metadata, MetadataCommand, Package};
 
 /// Lines of a Rust file, at most.
 const LINES_MAX: usize = 1_000;
-/// Edges that the levels would allow and the architecture does not.
-const FORBIDDEN: [(&str, &str); 4] = [("worker", "sql"), ("coordinator", "storage"), ("coordinator", "worker"), ("query", "sql")];
+/// Files in one folder, at most.
+const FOLDER_FILES_MAX: usize = 25;
+/// Edges that the levels would allow and the architecture does not: a crate, or any crate in its folder, and what it must not depend on.
+const FORBIDDEN: [(&str, &str); 6] = [
+    ("worker", "sql"),
+    ("query", "sql"),
+    ("coordinator", "storage"),
+    ("coordinator", "worker"),
+    ("sql/syntax", "catalog"),
+    ("sql/syntax", "functions"),
+];
 /// Crates that build and test without DataFusion.
-const WITHOUT_DATAFUSION: [&str; 6] = ["common", "types", "partition", "storage", "rpc", "catalog"];
+const WITHOUT_DATAFUSION: [&str; 8] = ["common", "types", "partition", "storage", "rpc", "catalog", "sql/syntax", "sql/plpgsql"];
+/// The crate whose folders are one recursion: statements run constraints and triggers, which run statements.
+const RECURSIVE: &str = "coordinator/executor";
 
 #[test]
 fn dependencies_point_to_lower_levels() {
@@ -20,12 +33,13 @@ fn dependencies_point_to_lower_levels() {
     let metadata = metadata();
     let mut wrong = Vec::new();
     for package in metadata.workspace_packages() {
-        let from = crate_directory_name(package.manifest_path.as_std_path());
+        let from = crate_directory(package);
         let level = levels.get(&from).unwrap_or_else(|| panic!("ARCHITECTURE.md has no line for the crate {from}"));
         for dependency in package.dependencies.iter().filter(|d| d.path.is_some()) {
-            let to = dependency.path.as_ref().unwrap().file_name().unwrap().to_owned();
+            let to = relative(dependency.path.as_ref().unwrap().as_std_path());
             let is_lower = levels[&to] < *level;
-            if !is_lower || FORBIDDEN.contains(&(&from, &to)) {
+            let is_forbidden = FORBIDDEN.iter().any(|(user, used)| Path::new(&from).starts_with(user) && Path::new(&to).starts_with(used));
+            if !is_lower || is_forbidden {
                 wrong.push(format!("{from} must not depend on {to}"));
             }
         }
@@ -36,12 +50,35 @@ fn dependencies_point_to_lower_levels() {
 #[test]
 fn the_crates_below_plans_are_free_of_datafusion() {
     for package in metadata().workspace_packages() {
-        let name = crate_directory_name(package.manifest_path.as_std_path());
+        let name = crate_directory(package);
         if WITHOUT_DATAFUSION.contains(&name.as_str()) {
             let found = package.dependencies.iter().find(|d| d.name.starts_with("datafusion"));
             assert!(found.is_none(), "{name} depends on {}", found.unwrap().name);
         }
     }
+}
+
+#[test]
+fn no_import_cycle_spans_folders() {
+    let files = repository_files();
+    let mut wrong = Vec::new();
+    for name in metadata().workspace_packages().into_iter().map(crate_directory).filter(|name| name != RECURSIVE) {
+        let root = tests::workspace_directory().join(&name).join("src");
+        let rust_files = files.iter().filter(|path| path.extension().is_some_and(|e| e == "rs"));
+        let sources = rust_files.filter_map(|path| Some((path.strip_prefix(&root).ok()?.to_owned(), read(path)))).collect();
+        wrong.extend(imports::cycles_across_folders(&sources).iter().map(|cycle| format!("{name}: {cycle:?}")));
+    }
+    assert!(wrong.is_empty(), "these files import each other:\n{}", wrong.join("\n"));
+}
+
+#[test]
+fn folders_are_small() {
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for path in repository_files() {
+        *counts.entry(relative(path.parent().unwrap())).or_default() += 1;
+    }
+    counts.retain(|_, count| *count > FOLDER_FILES_MAX);
+    assert!(counts.is_empty(), "more than {FOLDER_FILES_MAX} files: {counts:?}");
 }
 
 #[test]
@@ -120,8 +157,14 @@ fn levels() -> BTreeMap<String, u32> {
     levels
 }
 
-fn crate_directory_name(manifest: &Path) -> String {
-    manifest.parent().unwrap().file_name().unwrap().to_str().unwrap().to_owned()
+fn crate_directory(package: &Package) -> String {
+    relative(package.manifest_path.as_std_path().parent().unwrap())
+}
+
+/// A path from the root of the workspace.
+fn relative(path: &Path) -> String {
+    let root = tests::workspace_directory().canonicalize().unwrap();
+    path.canonicalize().unwrap().strip_prefix(root).unwrap().to_str().unwrap().to_owned()
 }
 
 fn metadata() -> Metadata {
