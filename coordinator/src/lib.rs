@@ -1,7 +1,7 @@
 //! The node that clients talk to: PostgreSQL's wire protocol, sessions, planning for partitions, execution, the coordinator's side of
 //! transactions, and the system views.
 //!
-//! - [`coordinator`]: [`coordinator::Coordinator`], what all sessions share; start here.
+//! - [`coordinator`]: [`txn::coordinator::Coordinator`], what all sessions share; start here.
 //! - [`wire`]: the connection loop and the messages. [`session`]: what one client has: settings, prepared statements, a transaction.
 //! - [`prepared`]: a statement parsed, bound and, where its shape allows, turned into a point template; cached by text.
 //! - [`execute`]: one file for each kind of statement. `ddl`: schema changes. `system_views`: pg_catalog, information_schema, partita.
@@ -13,42 +13,8 @@
 //!
 //! Invariant: stateless on disk. Nothing here survives a restart, and nothing that was acknowledged needs to.
 
-pub mod authority;
-mod commit_phase;
-pub mod coordinator;
-pub mod cursors;
-pub mod databases;
-mod ddl;
-mod discretion;
-pub mod execute;
-pub mod foreign_keys;
-mod inner_queries;
-pub mod isolation;
-pub mod notifications;
-mod operator_classes;
-pub mod partitions;
-mod passwords;
-mod peers;
-pub mod prepared;
-pub mod prepared_statements;
-mod privileges;
-pub mod result;
-mod routines;
-pub mod schema_changes;
-pub mod schema_view;
-pub mod sequences;
+pub mod dispatcher;
 pub mod session;
-pub mod session_locks;
-pub mod settings;
-pub mod settings_scope;
-pub mod snapshots;
-pub mod system_views;
-pub mod target_table;
-pub mod target_tree;
-pub mod transaction;
-pub mod transaction_block;
-pub mod transaction_numbers;
-pub mod triggers;
-pub mod unique_keys;
+mod statement_cache;
+pub mod utility;
 pub mod wire;
-pub mod write_set;

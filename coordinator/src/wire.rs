@@ -29,7 +29,6 @@ mod socket;
 mod startup;
 mod throttle;
 mod tls;
-pub(crate) mod transcoder;
 
 use std::io;
 use std::sync::Arc;
@@ -44,20 +43,21 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::admission::Registration;
-pub use self::authentication::Access;
+use crate::dispatcher::Dispatcher;
+
+pub use self::authentication::{Access, set_first_password};
 use self::client::Client;
 use self::connection::{Connection, ConnectionError};
 pub use self::policy::{Policy, Rule, superuser_has_password};
 use self::socket::Socket;
 use self::throttle::{Entry, Unauthenticated};
 pub use self::tls::{Tls, TlsFiles};
-use crate::coordinator::Coordinator;
-use crate::peers::tell_alive;
-use crate::schema_changes::tend_schema_changes;
 use crate::session::Session;
-use crate::session_locks::keep_sessions;
-use crate::snapshots::tell_oldest;
-use crate::transaction::keep_transactions_alive;
+use txn::advisory_locks::keep_sessions;
+use txn::keep_alive::keep_transactions_alive;
+use txn::peers::tell_alive;
+use txn::schema_changes::tend_schema_changes;
+use txn::snapshots::tell_oldest;
 
 /// A client has this long to prove who it is.
 const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -73,37 +73,36 @@ pub struct Listeners {
     pub access: Arc<Access>,
 }
 
-impl Coordinator {
-    /// Serves clients until `stop`, then ends their connections and waits for them.
-    pub async fn serve(self: Arc<Self>, listeners: Listeners, stop: CancellationToken) {
-        let keeping = common::tasks::spawn("keep_alive", keep_transactions_alive(Arc::clone(&self), stop.clone()));
-        let keeping_sessions = common::tasks::spawn("keep_sessions", keep_sessions(Arc::clone(&self), stop.clone()));
-        let tending = common::tasks::spawn("schema_changes", tend_schema_changes(Arc::clone(&self), stop.clone()));
-        common::tasks::spawn("alive", tell_alive(Arc::clone(&self), stop.clone()));
-        common::tasks::spawn("oldest_snapshot", tell_oldest(Arc::clone(&self), stop.clone()));
-        let clients = TaskTracker::new();
-        let unauthenticated = Arc::new(Unauthenticated::default());
-        let mut sockets = sockets(listeners.tcp, listeners.unix);
-        while let Some(Some(accepted)) = stop.run_until_cancelled(sockets.next()).await {
-            match accepted {
-                Ok(socket) => {
-                    let serving =
-                        serve_client(Arc::clone(&self), Arc::clone(&listeners.access), socket, unauthenticated.enter(), stop.clone());
-                    common::tasks::spawn("client", clients.track_future(serving));
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "a connection could not be accepted");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
+/// Serves clients until `stop`, then ends their connections and waits for them.
+pub async fn serve(dispatcher: Arc<Dispatcher>, listeners: Listeners, stop: CancellationToken) {
+    let coordinator = &dispatcher.coordinator;
+    let keeping = common::tasks::spawn("keep_alive", keep_transactions_alive(Arc::clone(coordinator), stop.clone()));
+    let keeping_sessions = common::tasks::spawn("keep_sessions", keep_sessions(Arc::clone(coordinator), stop.clone()));
+    let tending = common::tasks::spawn("schema_changes", tend_schema_changes(Arc::clone(coordinator), stop.clone()));
+    common::tasks::spawn("alive", tell_alive(Arc::clone(coordinator), stop.clone()));
+    common::tasks::spawn("oldest_snapshot", tell_oldest(Arc::clone(coordinator), stop.clone()));
+    let clients = TaskTracker::new();
+    let unauthenticated = Arc::new(Unauthenticated::default());
+    let mut sockets = sockets(listeners.tcp, listeners.unix);
+    while let Some(Some(accepted)) = stop.run_until_cancelled(sockets.next()).await {
+        match accepted {
+            Ok(socket) => {
+                let serving =
+                    serve_client(Arc::clone(&dispatcher), Arc::clone(&listeners.access), socket, unauthenticated.enter(), stop.clone());
+                common::tasks::spawn("client", clients.track_future(serving));
+            }
+            Err(error) => {
+                tracing::warn!(%error, "a connection could not be accepted");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
-        drop(sockets);
-        clients.close();
-        clients.wait().await;
-        for task in [keeping, keeping_sessions, tending] {
-            if let Err(error) = task.await {
-                tracing::error!(%error, "a task of the coordinator failed");
-            }
+    }
+    drop(sockets);
+    clients.close();
+    clients.wait().await;
+    for task in [keeping, keeping_sessions, tending] {
+        if let Err(error) = task.await {
+            tracing::error!(%error, "a task of the coordinator failed");
         }
     }
 }
@@ -117,9 +116,9 @@ fn sockets(tcp: TcpListener, unix: Vec<UnixListener>) -> BoxStream<'static, io::
     select_all(unix.chain([tcp.boxed()])).boxed()
 }
 
-async fn serve_client(coordinator: Arc<Coordinator>, access: Arc<Access>, socket: Socket, entry: Entry, stop: CancellationToken) {
+async fn serve_client(dispatcher: Arc<Dispatcher>, access: Arc<Access>, socket: Socket, entry: Entry, stop: CancellationToken) {
     let mut connection = Connection::new(socket);
-    let Some(opened) = stop.run_until_cancelled(Box::pin(open_session(&coordinator, &access, &mut connection, entry))).await else {
+    let Some(opened) = stop.run_until_cancelled(Box::pin(open_session(&dispatcher, &access, &mut connection, entry))).await else {
         return;
     };
     let (session, registration) = match opened {
@@ -144,20 +143,20 @@ async fn serve_client(coordinator: Arc<Coordinator>, access: Arc<Access>, socket
         tracing::debug!(%error, "a client's connection ended");
     }
     drop(registration);
-    crate::ddl::temporary::drop_abandoned(&coordinator).await;
+    txn::schema_changes::drop_abandoned(&dispatcher.coordinator).await;
 }
 
 /// `None` for a cancel request, and for a client that has left or had to make room.
 async fn open_session(
-    coordinator: &Arc<Coordinator>,
+    dispatcher: &Arc<Dispatcher>,
     access: &Access,
     connection: &mut Connection,
     entry: Entry,
 ) -> Result<Option<(Session, Registration)>, ConnectionError> {
-    let starting = tokio::time::timeout(AUTHENTICATION_TIMEOUT, startup::start(coordinator, access, connection));
+    let starting = tokio::time::timeout(AUTHENTICATION_TIMEOUT, startup::start(&dispatcher.coordinator, access, connection));
     let Some(started) = entry.evicted.run_until_cancelled(starting).await else { return Ok(None) };
     let Some(login) = started.map_err(io::Error::from)?? else { return Ok(None) };
     drop(entry);
-    let admitting = tokio::time::timeout(ADMISSION_TIMEOUT, admission::admit(coordinator, login, connection.socket().ends()));
+    let admitting = tokio::time::timeout(ADMISSION_TIMEOUT, admission::admit(dispatcher, login, connection.socket().ends()));
     Ok(Some(admitting.await.map_err(io::Error::from)??))
 }

@@ -9,14 +9,14 @@ use crate::worker_api::Answer;
 
 /// What a session does, as `pg_stat_activity` names it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum SessionState {
+pub enum ActivityState {
     Active,
     Idle,
     IdleInTransaction,
     IdleInFailedTransaction,
 }
 
-impl SessionState {
+impl ActivityState {
     /// Its name.
     pub fn name(self) -> &'static str {
         match self {
@@ -38,7 +38,7 @@ pub struct SessionInfo {
     pub application_name: String,
     pub client_address: String,
     pub started_micros: i64,
-    pub state: SessionState,
+    pub state: ActivityState,
     /// The text of the statement that runs, or of the last one.
     pub query: String,
     pub transaction_micros: Option<i64>,

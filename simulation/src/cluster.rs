@@ -11,16 +11,17 @@ use catalog::store::Store;
 use common::clock::{Clock, SystemClock};
 use common::error::Report;
 use common::simulation::{SimulatedNode, in_node};
-use coordinator::coordinator::{Coordinator, CoordinatorOptions};
-use coordinator::schema_changes::tend_schema_changes;
-use coordinator::snapshots::tell_oldest;
-use coordinator::transaction::keep_transactions_alive;
+use coordinator::dispatcher::Dispatcher;
 use parking_lot::Mutex;
 use rpc::catalog_api::CatalogApi;
 use rpc::worker_api::WorkerApi;
 use storage::EngineOptions;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
+use txn::coordinator::CoordinatorOptions;
+use txn::keep_alive::keep_transactions_alive;
+use txn::schema_changes::tend_schema_changes;
+use txn::snapshots::tell_oldest;
 use worker::Worker;
 
 use crate::catalog_client::{CatalogClient, CatalogFile};
@@ -48,7 +49,7 @@ pub(crate) struct Cluster {
     pub(crate) registry: Arc<Registry>,
     clock: Arc<dyn Clock>,
     catalog_files: [CatalogFile; 2],
-    coordinators: Mutex<BTreeMap<Place, (SimulatedNode, Arc<Coordinator>)>>,
+    coordinators: Mutex<BTreeMap<Place, (SimulatedNode, Arc<Dispatcher>)>>,
 }
 
 /// A worker's disk tells the network of its node's end.
@@ -103,7 +104,7 @@ impl Cluster {
     }
 
     /// A coordinator that is there, and its life.
-    pub(crate) fn coordinator(&self, place: Place) -> Option<(SimulatedNode, Arc<Coordinator>)> {
+    pub(crate) fn coordinator(&self, place: Place) -> Option<(SimulatedNode, Arc<Dispatcher>)> {
         let found = self.coordinators.lock().get(&place).cloned();
         found.filter(|(node, _)| self.network.at(place) == Some(*node))
     }
@@ -196,12 +197,13 @@ impl Cluster {
         let catalog = self.catalog_of(link);
         let cache = CatalogCache::start(Arc::clone(&catalog), CancellationToken::new()).await?;
         let options = CoordinatorOptions { name: format!("coordinator-{}", node.0), ..CoordinatorOptions::default() };
-        let coordinator = Coordinator::new(options, catalog, cache, self.directory_of(link), Arc::clone(&self.clock))?;
+        let dispatcher = Dispatcher::new(options, catalog, cache, self.directory_of(link), Arc::clone(&self.clock))?;
+        let coordinator = &dispatcher.coordinator;
         let stop = CancellationToken::new();
-        common::tasks::spawn("keep_alive", keep_transactions_alive(Arc::clone(&coordinator), stop.clone()));
-        common::tasks::spawn("schema_changes", tend_schema_changes(Arc::clone(&coordinator), stop.clone()));
-        common::tasks::spawn("oldest_snapshot", tell_oldest(Arc::clone(&coordinator), stop));
-        self.coordinators.lock().insert(place, (node, coordinator));
+        common::tasks::spawn("keep_alive", keep_transactions_alive(Arc::clone(coordinator), stop.clone()));
+        common::tasks::spawn("schema_changes", tend_schema_changes(Arc::clone(coordinator), stop.clone()));
+        common::tasks::spawn("oldest_snapshot", tell_oldest(Arc::clone(coordinator), stop));
+        self.coordinators.lock().insert(place, (node, dispatcher));
         Ok(())
     }
 }

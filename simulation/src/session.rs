@@ -8,13 +8,13 @@ use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::row::decode_row;
 use common::sqlstate::SqlState;
-use coordinator::coordinator::Coordinator;
-use coordinator::execute::transaction_control::end_implicit;
-use coordinator::result::{Rows, StatementResult};
+use coordinator::dispatcher::Dispatcher;
 use coordinator::session::Session;
-use coordinator::settings::Settings;
+use executor::result::{Rows, StatementResult};
+use executor::transaction_control::end_implicit;
 use futures::StreamExt;
 use rpc::error::RpcError;
+use schema::settings::Settings;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::Cluster;
@@ -62,14 +62,15 @@ impl Connection {
     }
 }
 
-async fn serve(coordinator: Arc<Coordinator>, settings: Settings, mut requests: mpsc::Receiver<Request>) {
+async fn serve(dispatcher: Arc<Dispatcher>, settings: Settings, mut requests: mpsc::Receiver<Request>) {
+    let coordinator = &dispatcher.coordinator;
     let Ok(pid) = coordinator.next_pid().await else { return };
     let text = |text: &str| text.to_owned();
     let Ok(connected) = coordinator.connect(pid, text("postgres"), text("postgres"), String::new(), [text("client"), text("server")])
     else {
         return;
     };
-    let mut session = Session::new(Arc::clone(&coordinator), Arc::clone(&connected), settings);
+    let mut session = Session::new(&dispatcher, Arc::clone(&connected), settings);
     while let Some((text, mut answer)) = requests.recv().await {
         let done = tokio::select! {
             biased;
@@ -97,13 +98,13 @@ async fn statement(session: &mut Session, text: &str) -> Result<Table, Report> {
 
 async fn run(session: &mut Session, text: &str) -> Result<Table, Report> {
     if !session.transaction.is_failed()
-        && let Some((prepared, values)) = session.coordinator.statements.get_or_lift(session, text)
+        && let Some((prepared, values)) = session.dispatcher.statements.get_or_parameterise(session, text)
     {
         let result = session.execute(&prepared, values).await?;
         return table(result).await;
     }
     let mut last = Vec::new();
-    for statement in session.coordinator.statements.get_or_parse(text)?.iter() {
+    for statement in session.dispatcher.statements.get_or_parse(text)?.iter() {
         let prepared = session.prepare(statement, Vec::new())?;
         let result = session.execute(&prepared, Vec::new()).await?;
         last = table(result).await?;

@@ -9,12 +9,13 @@ use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use schema::privileges;
+use schema::session_roles::{Identity, SessionRoles};
+use schema::settings::Settings;
+use txn::coordinator::{ConnectedSession, Coordinator};
 
-use crate::authority::{Authority, Identity};
-use crate::coordinator::{ConnectedSession, Coordinator};
-use crate::privileges;
+use crate::dispatcher::Dispatcher;
 use crate::session::Session;
-use crate::settings::Settings;
 use crate::wire::startup::Login;
 
 /// A session's entry in the coordinator's list, which it leaves when this is dropped.
@@ -31,7 +32,8 @@ impl Drop for Registration {
 }
 
 /// Opens the session, unless something forbids it. `ends` are the addresses of the client and of the server.
-pub(super) async fn admit(coordinator: &Arc<Coordinator>, login: Login, ends: [String; 2]) -> Result<(Session, Registration), Report> {
+pub(super) async fn admit(dispatcher: &Arc<Dispatcher>, login: Login, ends: [String; 2]) -> Result<(Session, Registration), Report> {
+    let coordinator = &dispatcher.coordinator;
     let role = &login.role;
     if !role.attributes.login {
         let message = format!("role \"{}\" is not permitted to log in", role.name);
@@ -54,7 +56,7 @@ pub(super) async fn admit(coordinator: &Arc<Coordinator>, login: Login, ends: [S
     if let Some(tls) = login.tls {
         connected.tls.get_or_init(|| tls);
     }
-    Ok((Session::new(Arc::clone(coordinator), connected, settings), registration))
+    Ok((Session::new(dispatcher, connected, settings), registration))
 }
 
 /// Counts the sessions of all coordinators. The new one is listed already, so that two logins at once cannot both take the last place.
@@ -78,13 +80,13 @@ async fn check_connection_limits(coordinator: &Coordinator, login: &Login, datab
 fn settings(state: &CatalogState, login: &Login, database: Oid) -> Result<Settings, Report> {
     // Stored settings are applied as a superuser: privileges were checked when they were stored.
     let mut settings = Settings::new(&login.role.name, &login.database);
-    let mut authority = Authority::of_login(Identity::of(&login.role));
+    let mut roles = SessionRoles::of_login(Identity::of(&login.role));
     settings.set_fixed("ssl", if login.offers_tls { "on" } else { "off" }.to_owned());
     let mut set = |settings: &mut Settings, name: &str, value: &str| {
         if !name.eq_ignore_ascii_case("role") {
             return settings.set_default(name, value);
         }
-        authority = authority.with_default_role(state, value)?;
+        roles = roles.with_default_role(state, value)?;
         Ok(())
     };
     for (name, value) in stored_settings(state, &login.role, database) {
@@ -92,7 +94,7 @@ fn settings(state: &CatalogState, login: &Login, database: Oid) -> Result<Settin
             tracing::warn!(%name, %error, "a setting that sessions begin with cannot be used");
         }
     }
-    settings.set_authority(Authority::of_login(Identity::of(&login.role)));
+    settings.set_roles(SessionRoles::of_login(Identity::of(&login.role)));
     for (name, value) in login.parameters.get("options").map(|text| options(text)).unwrap_or_default() {
         set(&mut settings, &name, &value)?;
     }
@@ -101,7 +103,7 @@ fn settings(state: &CatalogState, login: &Login, database: Oid) -> Result<Settin
             set(&mut settings, name, value)?;
         }
     }
-    settings.set_authority(authority);
+    settings.set_roles(roles);
     Ok(settings)
 }
 

@@ -15,9 +15,9 @@ use common::ids::CatalogVersion;
 use common::sqlstate::SqlState;
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::startup::Authentication;
+use schema::passwords::{self, ScramVerifier};
+use txn::coordinator::{CATALOG_WAIT, Coordinator};
 
-use crate::coordinator::{CATALOG_WAIT, Coordinator};
-use crate::passwords::{self, ScramVerifier};
 use crate::wire::connection::{Connection, ConnectionError};
 use crate::wire::policy::{Attempt, Certificate, Method, Policy};
 use crate::wire::scram::{self, Exchange};
@@ -52,7 +52,7 @@ impl Access {
         attempt: &Attempt<'_>,
         handshake: Option<&Handshake>,
     ) -> Result<Arc<Role>, ConnectionError> {
-        coordinator.learn_newest_roles().await;
+        learn_newest_roles(coordinator).await;
         let state = coordinator.cache.current();
         let requirement = match self.policy.load().requirement(&state, attempt) {
             Some(requirement) if requirement.method != Method::Reject => requirement,
@@ -168,41 +168,39 @@ async fn exchange(
     Ok(exchange.finish(&last)?)
 }
 
-impl Coordinator {
-    /// Gives the first superuser this password unless it has one. Returns whether this is its password now.
-    pub async fn set_first_password(&self, password: &str) -> Result<bool, Report> {
-        let mut proposals = 0;
-        loop {
-            let state = self.state();
-            let role = state.role(BOOTSTRAP).ok_or_else(|| Report::internal("the first superuser is missing"))?;
-            if let Some(verifier) = &role.password {
-                return Ok(verifier == password || passwords::is_verifier_of(verifier, password, &role.name));
-            }
-            let empty = || Report::new(SqlState::INVALID_PARAMETER_VALUE, "the password is empty");
-            let password = Some(passwords::verifier(password, &role.name, false).ok_or_else(empty)?);
-            proposals += 1;
-            match self.propose(state.version(), &[RoleChange::Put(Role { password, ..Role::clone(role) }).into()]).await {
-                Ok(_) => return Ok(true),
-                Err(report) if proposals == PROPOSALS_MAX => return Err(report),
-                Err(_) => tokio::time::sleep(PROPOSAL_PAUSE).await,
-            }
+/// Gives the first superuser this password unless it has one. Returns whether this is its password now.
+pub async fn set_first_password(coordinator: &Coordinator, password: &str) -> Result<bool, Report> {
+    let mut proposals = 0;
+    loop {
+        let state = coordinator.state();
+        let role = state.role(BOOTSTRAP).ok_or_else(|| Report::internal("the first superuser is missing"))?;
+        if let Some(verifier) = &role.password {
+            return Ok(verifier == password || passwords::is_verifier_of(verifier, password, &role.name));
+        }
+        let empty = || Report::new(SqlState::INVALID_PARAMETER_VALUE, "the password is empty");
+        let password = Some(passwords::verifier(password, &role.name, false).ok_or_else(empty)?);
+        proposals += 1;
+        match coordinator.propose(state.version(), &[RoleChange::Put(Role { password, ..Role::clone(role) }).into()]).await {
+            Ok(_) => return Ok(true),
+            Err(report) if proposals == PROPOSALS_MAX => return Err(report),
+            Err(_) => tokio::time::sleep(PROPOSAL_PAUSE).await,
         }
     }
+}
 
-    /// A password that was changed, or a privilege that was revoked, through another coordinator holds for the very next login.
-    async fn learn_newest_roles(&self) {
-        // One that shares the catalog's process is the only one, and waits for its own changes.
-        if self.options.address.is_empty() {
-            return;
-        }
-        let learning = async {
-            // An empty proposal returns the newest version.
-            let newest = self.catalog.propose(CatalogVersion(u64::MAX), catalog::changes::serialize(&[])).await?;
-            self.cache.wait_for(newest, CATALOG_WAIT).await?;
-            Ok::<(), Report>(())
-        };
-        if !matches!(tokio::time::timeout(NEWEST_ROLES_WAIT, learning).await, Ok(Ok(()))) {
-            tracing::debug!("the catalog does not answer: a login goes by the roles as they were last known");
-        }
+/// A password that was changed, or a privilege that was revoked, through another coordinator holds for the very next login.
+async fn learn_newest_roles(coordinator: &Coordinator) {
+    // One that shares the catalog's process is the only one, and waits for its own changes.
+    if coordinator.options.address.is_empty() {
+        return;
+    }
+    let learning = async {
+        // An empty proposal returns the newest version.
+        let newest = coordinator.catalog.propose(CatalogVersion(u64::MAX), catalog::changes::serialize(&[])).await?;
+        coordinator.cache.wait_for(newest, CATALOG_WAIT).await?;
+        Ok::<(), Report>(())
+    };
+    if !matches!(tokio::time::timeout(NEWEST_ROLES_WAIT, learning).await, Ok(Ok(()))) {
+        tracing::debug!("the catalog does not answer: a login goes by the roles as they were last known");
     }
 }

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use common::error::Report;
 use common::sqlstate::SqlState;
+use executor::transaction_control::end_implicit;
 use pgwire::messages::response::{CommandComplete, EmptyQueryResponse, ReadyForQuery, TransactionStatus};
 use pgwire::messages::startup::{BackendKeyData, SecretKey};
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
-use rpc::coordinator_api::SessionState;
+use rpc::coordinator_api::ActivityState;
+use schema::settings::Revision;
 
-use crate::execute::transaction_control::end_implicit;
 use crate::session::Session;
-use crate::settings::Revision;
 use crate::wire::connection::{Connection, ConnectionError, is_wanted};
 use crate::wire::extended::SYNC;
 use crate::wire::guard::{Failure, Guard, shut_down, without_panic};
@@ -63,8 +63,8 @@ impl Client {
         loop {
             let Some(message) = self.next_message().await? else { return Ok(()) };
             self.session.take_over_settings();
-            self.session.renew_authority();
-            self.session.asked_micros.get_or_insert_with(|| self.session.coordinator.clock.unix_micros());
+            self.session.renew_roles();
+            self.session.asked_micros = Some(self.session.asked_at());
             match message {
                 Incoming::Message(PgWireFrontendMessage::Terminate(_)) => return Ok(()),
                 Incoming::Message(PgWireFrontendMessage::Sync(_)) => self.sync().await?,
@@ -216,9 +216,9 @@ impl Client {
         };
         let began = self.session.transaction.began_micros();
         let state = match status {
-            TransactionStatus::Idle => SessionState::Idle,
-            TransactionStatus::Transaction => SessionState::IdleInTransaction,
-            TransactionStatus::Error => SessionState::IdleInFailedTransaction,
+            TransactionStatus::Idle => ActivityState::Idle,
+            TransactionStatus::Transaction => ActivityState::IdleInTransaction,
+            TransactionStatus::Error => ActivityState::IdleInFailedTransaction,
         };
         self.session.connected.activity.lock().rest(state, began, self.session.coordinator.clock.unix_micros());
         if status == TransactionStatus::Idle {
@@ -246,7 +246,8 @@ impl Client {
 
     /// Sends the notices that statements have left.
     pub(super) fn put_notices(&mut self) {
-        self.session.notices.extend(self.session.locks.take_warnings());
+        let warnings = self.session.locks.take_warnings();
+        self.session.notices.extend(warnings);
         if self.session.notices.is_empty() {
             return;
         }

@@ -8,12 +8,12 @@ use common::error::{Report, Severity};
 use common::sqlstate::SqlState;
 use pgwire::messages::response::SslResponse;
 use pgwire::messages::{DecodeContext, PgWireBackendMessage};
+use schema::settings::Keepalive;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 use types::encodings::Charset;
 
-use crate::settings::Keepalive;
 use crate::wire::messages::{Incoming, decode, fields};
 use crate::wire::socket::{Hangup, Socket};
 use crate::wire::tls::{Handshake, Tls};

@@ -7,6 +7,11 @@ use std::sync::Arc;
 use arrow::array::{Array, RecordBatch};
 use common::error::Report;
 use common::sqlstate::SqlState;
+use executor::copy::copy_in::CopyIn;
+use executor::copy::copy_out::CopyOut;
+use executor::copy::files;
+use executor::result::ResultStream;
+use executor::session::SessionState;
 use futures::StreamExt;
 use pgwire::messages::copy::{CopyDone, CopyInResponse, CopyOutResponse};
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
@@ -15,11 +20,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use types::copy::{CopyFormat, CopyOptions, CopyWriter};
 use types::encodings::Charset;
 
-use crate::execute::copy_files;
-use crate::execute::copy_in::CopyIn;
-use crate::execute::copy_out::CopyOut;
-use crate::result::ResultStream;
-use crate::session::Session;
 use crate::wire::client::Client;
 use crate::wire::connection::{ConnectionError, FLUSH_BYTES};
 use crate::wire::guard::{Failure, Guard, shut_down};
@@ -47,7 +47,7 @@ struct Data {
 }
 
 impl Data {
-    fn new(options: CopyOptions, columns: &[OutputColumn], session: &Session) -> Self {
+    fn new(options: CopyOptions, columns: &[OutputColumn], session: &SessionState) -> Self {
         let is_binary = options.format == CopyFormat::Binary;
         let values = ValueWriter::new(columns.iter().map(|c| c.ty).collect(), vec![is_binary; columns.len()], session);
         let encoding = if is_binary { Charset::UTF8 } else { options.encoding };
@@ -118,11 +118,11 @@ impl Client {
     }
 
     async fn copy_from_file(&mut self, mut copy: CopyIn, path: &Path) -> Result<(), Failure> {
-        let mut file = copy_files::open(path).await?;
+        let mut file = files::open(path).await?;
         let guard = Guard::new(&self.session, true);
         let mut chunk = vec![0; FILE_CHUNK_BYTES];
         loop {
-            let failed = |error: std::io::Error| copy_files::failed(&error, &format!("could not read file \"{}\"", path.display()));
+            let failed = |error: std::io::Error| files::failed(&error, &format!("could not read file \"{}\"", path.display()));
             match file.read(&mut chunk).await.map_err(failed)? {
                 0 => break,
                 length => guard.run(&mut self.connection, copy.push(&mut self.session, &chunk[..length])).await?,
@@ -197,8 +197,8 @@ impl Client {
         (options, columns, mut rows): (CopyOptions, Arc<[OutputColumn]>, ResultStream),
         path: &Path,
     ) -> Result<(), Failure> {
-        let failed = |error: std::io::Error| copy_files::failed(&error, &format!("could not write to file \"{}\"", path.display()));
-        let mut file = copy_files::create(path).await?;
+        let failed = |error: std::io::Error| files::failed(&error, &format!("could not write to file \"{}\"", path.display()));
+        let mut file = files::create(path).await?;
         let guard = Guard::new(&self.session, false);
         let mut data = Data::new(options, &columns, &self.session);
         let (mut count, mut out) = (0_u64, data.header(&columns)?);

@@ -9,24 +9,22 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use common::user_types::UserTypes;
+use executor::cursors::duplicate;
+use executor::prepared::Prepared;
+use executor::session::prepared_statements::{PREPARED_MAX, PreparedStatement};
+use executor::transcoder::Transcoder;
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{Bind, BindComplete, CloseComplete, Execute, Parse, ParseComplete};
+use schema::target_table::check_parameters;
 use sql::parse::ParsedStatement;
 use types::error::ValueError;
-use types::object_names;
-use types::{binary, text_input};
+use types::{binary, object_names, text_input};
 
-use crate::cursors::duplicate;
-use crate::execute::utility;
-use crate::prepared::Prepared;
-use crate::prepared_statements::PreparedStatement;
-use crate::session::PREPARED_MAX;
-use crate::target_table::check_parameters;
+use crate::utility;
 use crate::wire::client::Client;
 use crate::wire::guard::Failure;
 use crate::wire::portal::{Formats, Portal, describe};
-use crate::wire::transcoder::Transcoder;
 
 /// Portals that a client may have open.
 const PORTALS_MAX: usize = 1_000;
@@ -44,7 +42,7 @@ impl Client {
         if self.session.prepared.count() >= PREPARED_MAX {
             return Err(Report::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many prepared statements"));
         }
-        let statements = self.session.coordinator.statements.get_or_parse(&self.session.settings.statement_text(&parse.query))?;
+        let statements = self.session.dispatcher.statements.get_or_parse(&self.session.settings.statement_text(&parse.query))?;
         let empty;
         let statement = match statements.as_ref() {
             [] => {

@@ -13,14 +13,14 @@ use std::time::Duration;
 use common::error::Report;
 use common::interrupt::{self, Interrupted, Signal};
 use common::sqlstate::SqlState;
+use executor::session::SessionState;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use txn::commit_phase::CommitPhase;
+use txn::coordinator::Coordinator;
 
-use crate::commit_phase::CommitPhase;
-use crate::coordinator::Coordinator;
-use crate::session::Session;
 use crate::wire::connection::{Connection, ConnectionError};
 use crate::wire::socket::Hangup;
 
@@ -130,7 +130,7 @@ impl Limits {
 
 impl Guard {
     /// For a statement that begins now. A cancel request that came before has no effect, as in PostgreSQL.
-    pub(super) fn new(session: &Session, writes: bool) -> Self {
+    pub(super) fn new(session: &SessionState, writes: bool) -> Self {
         let cancel = {
             let mut token = session.connected.statement.lock();
             if token.is_cancelled() {

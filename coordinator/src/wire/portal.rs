@@ -6,15 +6,14 @@ use bytes::BufMut;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use executor::cursors::{Cursor, CursorParts, Scroll, ScrollRows, duplicate, statements};
+use executor::prepared::Prepared;
+use executor::result::{ResultStream, Rows, RowsTag, StatementResult};
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::extendedquery::PortalSuspended;
 use pgwire::messages::response::CommandComplete;
 use sql::bound::{BoundStatement, OutputColumn};
 
-use crate::cursors::{Cursor, CursorParts, Scroll, ScrollRows, duplicate};
-use crate::execute::cursor;
-use crate::prepared::Prepared;
-use crate::result::{ResultStream, Rows, RowsTag, StatementResult};
 use crate::wire::client::Client;
 use crate::wire::connection::Connection;
 use crate::wire::guard::{Failure, Guard};
@@ -122,10 +121,10 @@ impl Client {
         let State::Ready(parameters) = &mut portal.state else { return Ok(()) };
         self.session.wants_batches = max_rows > 0;
         let parameters = std::mem::take(parameters);
-        if let Some(name) = cursor::named(&portal.prepared).map(str::to_owned) {
+        if let Some(name) = statements::named(&portal.prepared).map(str::to_owned) {
             Box::pin(self.adopt(&name)).await?;
         }
-        if let Some(declare) = cursor::declared(&portal.prepared)
+        if let Some(declare) = statements::declared(&portal.prepared)
             && self.portals.contains_key(&declare.name)
         {
             return Err(duplicate(&declare.name).into());
@@ -152,7 +151,7 @@ impl Client {
         let (rows, passed) = match portal.state {
             State::Ready(parameters) => {
                 let guard = Guard::new(&self.session, writes(&prepared));
-                let work = cursor::rows_of(&mut self.session, &prepared, &prepared.bound.statement, &parameters);
+                let work = statements::rows_of(&mut self.session, &prepared, &prepared.bound.statement, &parameters);
                 (guard.run(&mut self.connection, Box::pin(work)).await?, 0)
             }
             State::Started(result) => match *result {
@@ -185,7 +184,7 @@ impl Client {
     /// Execute of a cursor: its next rows, at most so many (0: all).
     pub(super) async fn run_cursor(&mut self, cursor: &Arc<Cursor>, max_rows: u64) -> Result<(), Failure> {
         let limit = if max_rows == 0 { u64::MAX } else { max_rows };
-        let rows = Rows::Batches(cursor::rows_on(Arc::clone(cursor), cursor::Walk::forward(limit)));
+        let rows = Rows::Batches(statements::rows_on(Arc::clone(cursor), statements::Walk::forward(limit)));
         let mut rows = RowCursor::new(rows, Arc::clone(&cursor.columns), &Formats::of_cursor(cursor), &self.session);
         let guard = Guard::new(&self.session, false);
         let (sent, _) = rows.send(&mut self.connection, &guard, limit).await?;

@@ -8,17 +8,17 @@ use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::row::{Field, RowReader};
 use common::types::SqlType;
+use executor::result::{ResultStream, Rows, StoredRows};
+use executor::session::SessionState;
+use executor::transcoder::Transcoder;
 use futures::StreamExt;
 use sql::bound::OutputColumn;
 use types::format_settings::FormatSettings;
 use types::{binary, object_names, text_output};
 
-use crate::result::{ResultStream, Rows, StoredRows};
-use crate::session::Session;
 use crate::wire::connection::{Connection, FLUSH_BYTES};
 use crate::wire::guard::{Failure, Guard};
 use crate::wire::portal::Formats;
-use crate::wire::transcoder::Transcoder;
 
 /// Before a value that is NULL.
 const NULL_LENGTH: [u8; 4] = (-1_i32).to_be_bytes();
@@ -48,7 +48,7 @@ pub(super) struct RowCursor {
 }
 
 impl RowCursor {
-    pub(super) fn new(rows: Rows, columns: Arc<[OutputColumn]>, formats: &Formats, session: &Session) -> Self {
+    pub(super) fn new(rows: Rows, columns: Arc<[OutputColumn]>, formats: &Formats, session: &SessionState) -> Self {
         let source = match rows {
             Rows::Stored(rows) => Source::Stored { rows, next: 0 },
             Rows::Values(rows) => Source::Values(rows.into_iter()),
@@ -113,7 +113,7 @@ impl RowCursor {
 }
 
 impl ValueWriter {
-    pub(super) fn new(types: Vec<SqlType>, binary: Vec<bool>, session: &Session) -> Self {
+    pub(super) fn new(types: Vec<SqlType>, binary: Vec<bool>, session: &SessionState) -> Self {
         let names = session.object_names(&types);
         Self { types, binary, settings: *session.settings.format(), names, transcoder: Transcoder::of(session) }
     }

@@ -11,9 +11,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use schema::passwords::{Key, ScramVerifier, hash, sign};
 use subtle::ConstantTimeEq;
-
-use crate::passwords::{Key, ScramVerifier, hash, sign};
 
 const PLAIN: &str = "SCRAM-SHA-256";
 const PLUS: &str = "SCRAM-SHA-256-PLUS";

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use executor::cursors::statements;
+use executor::prepared::Prepared;
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::response::EmptyQueryResponse;
 
-use crate::execute::cursor;
-use crate::prepared::Prepared;
 use crate::wire::client::Client;
 use crate::wire::connection::ConnectionError;
 use crate::wire::guard::{Failure, Guard, without_panic};
@@ -35,11 +35,12 @@ impl Client {
         let text = &*self.session.settings.statement_text(text);
         let guard = self.guard();
         if !self.session.transaction.is_failed()
-            && let Some((prepared, values)) = guard.compute(|| Ok(self.session.coordinator.statements.get_or_lift(&self.session, text)))?
+            && let Some((prepared, values)) =
+                guard.compute(|| Ok(self.session.dispatcher.statements.get_or_parameterise(&self.session, text)))?
         {
             return self.run_whole(prepared, values, guard).await;
         }
-        let statements = guard.compute(|| self.session.coordinator.statements.get_or_parse(text))?;
+        let statements = guard.compute(|| self.session.dispatcher.statements.get_or_parse(text))?;
         let mut first = Some(guard);
         if statements.is_empty() {
             self.connection.put(&PgWireBackendMessage::EmptyQueryResponse(EmptyQueryResponse::new()));
@@ -62,7 +63,7 @@ impl Client {
 
     async fn run_whole(&mut self, prepared: Arc<Prepared>, parameters: Vec<Datum>, guard: Guard) -> Result<(), Failure> {
         // Rows of a binary cursor are binary here too.
-        let fetched = cursor::fetched(&self.session, &prepared).filter(|cursor| cursor.is_binary);
+        let fetched = statements::fetched(&self.session, &prepared).filter(|cursor| cursor.is_binary);
         let formats = fetched.map(|cursor| Formats::of_cursor(&cursor)).unwrap_or_default();
         let mut portal = Portal::new(prepared, parameters, formats.clone()).under(guard);
         self.start_portal(&mut portal, 0).await?;

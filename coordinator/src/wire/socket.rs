@@ -9,13 +9,12 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use parking_lot::Mutex;
+use schema::settings::Keepalive;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Instant;
 use tokio_util::either::Either;
-
-use crate::settings::Keepalive;
 
 /// A client may send its messages and close its end at once. Their short statements still run; only one that computes this much longer is ended.
 const HANGUP_GRACE: Duration = Duration::from_millis(100);

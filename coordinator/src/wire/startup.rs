@@ -10,9 +10,9 @@ use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::response::SslResponse;
 use pgwire::messages::startup::{Authentication, NegotiateProtocolVersion};
 use rpc::coordinator_api::SessionTls;
+use txn::coordinator::Coordinator;
 use types::text_input::truncate_name;
 
-use crate::coordinator::Coordinator;
 use crate::wire::authentication::Access;
 use crate::wire::connection::{Connection, ConnectionError};
 use crate::wire::policy::Attempt;

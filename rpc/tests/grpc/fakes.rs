@@ -16,7 +16,7 @@ use common::ids::{CatalogVersion, Oid, PartitionId, RelationId, Timestamp, Trans
 use common::sqlstate::SqlState;
 use futures::{Stream, StreamExt, stream};
 use rpc::catalog_api::{CatalogApi, CatalogUpdate, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall, UpdateStream};
-use rpc::coordinator_api::{CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock, SessionState};
+use rpc::coordinator_api::{ActivityState, CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock};
 use rpc::identity::{CatalogPosition, ClusterId, RunId};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockOwner, LockTarget, LockWait, LockWaiter, WaitTicket};
 use rpc::worker_api::{
@@ -426,7 +426,7 @@ pub(crate) fn session() -> SessionInfo {
         application_name: "a".to_owned(),
         client_address: "c".to_owned(),
         started_micros: 1,
-        state: SessionState::IdleInTransaction,
+        state: ActivityState::IdleInTransaction,
         query: "select 'ü'".to_owned(),
         transaction_micros: Some(2),
         query_micros: None,

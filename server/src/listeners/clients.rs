@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use common::error::Report;
 use common::sqlstate::SqlState;
-use coordinator::coordinator::Coordinator;
-use coordinator::wire::{Access, Listeners, Policy, Tls, TlsFiles, superuser_has_password};
+use coordinator::dispatcher::Dispatcher;
+use coordinator::wire::{self, Access, Listeners, Policy, Tls, TlsFiles, superuser_has_password};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -49,18 +49,20 @@ impl Clients {
     }
 
     /// Sets the first password, and then serves clients until `stop`.
-    pub(crate) async fn serve(self, coordinator: Arc<Coordinator>, stop: CancellationToken) -> Result<JoinHandle<()>, ServerError> {
+    pub(crate) async fn serve(self, dispatcher: Arc<Dispatcher>, stop: CancellationToken) -> Result<JoinHandle<()>, ServerError> {
         if let Some(password) = &self.first_password
-            && !coordinator.set_first_password(password).await.map_err(ServerError::part(format!("cannot set {PASSWORD_VARIABLE}")))?
+            && !wire::set_first_password(&dispatcher.coordinator, password)
+                .await
+                .map_err(ServerError::part(format!("cannot set {PASSWORD_VARIABLE}")))?
         {
             tracing::warn!("{PASSWORD_VARIABLE} is ignored: the superuser has another password already; change it with ALTER ROLE");
         }
-        if !superuser_has_password(&coordinator.state()) {
+        if !superuser_has_password(&dispatcher.coordinator.state()) {
             warn_of_missing_password(&self.listeners.access.policy.load(), self.address);
         }
         common::tasks::spawn("reload", self.reload.run(stop.clone()));
         Ok(common::tasks::spawn("clients", async move {
-            coordinator.serve(self.listeners, stop).await;
+            wire::serve(dispatcher, self.listeners, stop).await;
             drop(self.socket_files);
         }))
     }

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use ::coordinator::coordinator::{Coordinator, CoordinatorOptions};
+use coordinator::dispatcher::Dispatcher;
 use rpc::coordinator_api::CoordinatorApi;
 use rpc::grpc::Served;
 use tokio_util::sync::CancellationToken;
+use txn::coordinator::CoordinatorOptions;
 
 use crate::config::{ClientSettings, CoordinatorSettings};
 use crate::error::ServerError;
@@ -26,13 +27,14 @@ pub(crate) async fn run(settings: CoordinatorSettings, stop: CancellationToken) 
         return Ok(());
     };
     let options = CoordinatorOptions { address, ..options(&settings.client) };
-    let coordinator = Coordinator::new(options, catalog, Arc::clone(&cache), directory, nodes::clock())
+    let dispatcher = Dispatcher::new(options, catalog, Arc::clone(&cache), directory, nodes::clock())
         .map_err(ServerError::part("cannot start the coordinator"))?;
-    let api = Arc::clone(&coordinator) as Arc<dyn CoordinatorApi>;
+    let coordinator = &dispatcher.coordinator;
+    let api = Arc::clone(coordinator) as Arc<dyn CoordinatorApi>;
     let served = Served { coordinator: Some((coordinator.options.name.clone(), api)), ..Served::default() };
     common::tasks::spawn("rpc", rpc::grpc::serve(nodes_port.listener, served, membership, stop.clone()));
     let psql = listeners::psql(clients.address());
-    let serving = clients.serve(coordinator, stop.clone()).await?;
+    let serving = clients.serve(dispatcher, stop.clone()).await?;
     listeners::say_ready(&format!("partita coordinator is ready: {psql}"));
     let served = nodes::while_following(&cache, &stop, nodes::served(&stop, "the coordinator", serving)).await;
     _ = std::fs::remove_dir_all(spill);

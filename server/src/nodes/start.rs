@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use ::catalog::client::CatalogCache;
-use ::catalog::service::holds_partitions;
-use ::coordinator::coordinator::Coordinator;
-use ::worker::Worker;
+use catalog::client::CatalogCache;
+use catalog::service::holds_partitions;
+use coordinator::dispatcher::Dispatcher;
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::{DynamicDirectory, WorkerDirectory};
 use rpc::worker_api::WorkerApi;
 use tokio_util::sync::CancellationToken;
+use worker::Worker;
 
 use crate::config::StartSettings;
 use crate::data_directory::{DataDirectory, Kind};
@@ -40,7 +40,7 @@ pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Res
 
     let shared: Arc<dyn WorkerDirectory> = Arc::clone(&directory) as _;
     let options = super::coordinator::options(&settings.client);
-    let coordinator = Coordinator::new(options, Arc::clone(&catalog), Arc::clone(&cache), shared, Arc::clone(&clock))
+    let dispatcher = Dispatcher::new(options, Arc::clone(&catalog), Arc::clone(&cache), shared, Arc::clone(&clock))
         .map_err(ServerError::part("cannot start the coordinator"))?;
     let mut workers = Workers(Vec::new());
     for number in 1..=count {
@@ -70,7 +70,7 @@ pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Res
     }
 
     let psql = listeners::psql(clients.address());
-    let serving = clients.serve(coordinator, stop.clone()).await?;
+    let serving = clients.serve(dispatcher, stop.clone()).await?;
     listeners::say_ready(&format!("partita is ready: {psql}"));
     let served = nodes::while_following(&cache, &stop, nodes::served(&stop, "the coordinator", serving)).await;
     workers.shut_down().await;

@@ -1,0 +1,224 @@
+//! What calls a function or an operator that users made: views, defaults, checks, indexes, domains, triggers' conditions. None of it can be without.
+//!
+//! These are kept as text that names what it calls by oid ([`sql::pinning`]).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use catalog::changes::Change;
+use catalog::objects::{Generated, Table};
+use catalog::roles::RoleChange;
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use common::user_types::{UserType, UserTypeKind};
+use executor::session::SessionState;
+use sql::pinning::uses;
+
+use crate::{DdlContext, alter_column, cascades_to, policies, view};
+
+/// Something that goes with a function.
+enum Caller {
+    Default(Arc<Table>, i16),
+    /// A generated column.
+    Column(Arc<Table>, i16),
+    Check(Arc<Table>, Oid),
+    Trigger(Arc<Table>, Oid),
+    Index(Oid),
+    Policy(Oid),
+    View(Oid),
+    Type(Arc<UserType>),
+    /// Of a domain.
+    TypeCheck(Arc<UserType>, Oid),
+}
+
+/// What is called, as its callers name it.
+pub(super) struct Called {
+    pub(super) oid: Oid,
+    /// As messages name it: `function f(integer)`.
+    pub(super) described: String,
+}
+
+/// What goes with functions and operators, in the order in which it was made.
+#[derive(Default)]
+pub(super) struct Removals {
+    /// What was made when, what messages say of it, and what depends on it in turn.
+    found: Vec<(Oid, Vec<(String, String)>)>,
+    tables: BTreeMap<Oid, Table>,
+    types: BTreeMap<Oid, UserType>,
+    changes: Vec<Change>,
+}
+
+impl Removals {
+    /// Something that has its changes already: its name, and what it depends on.
+    pub(super) fn add(&mut self, oid: Oid, name: String, on: &str, changes: Vec<Change>) {
+        self.found.push((oid, vec![(name, on.to_owned())]));
+        self.changes.extend(changes);
+    }
+
+    /// What calls something; behind `made`, where that is an operator that goes with its function.
+    pub(super) fn add_callers(&mut self, around: &DdlContext, called: &Called, made: Option<Oid>) -> Result<(), Report> {
+        let mut callers = callers(around, called.oid);
+        callers.sort_by_key(|(oid, ..)| *oid);
+        for (oid, name, caller) in callers {
+            let is_known = |lines: &[(String, String)]| lines.iter().any(|(known, _)| *known == name);
+            if self.found.iter().any(|(_, lines)| is_known(lines)) {
+                continue;
+            }
+            let mut lines = vec![(name, called.described.clone())];
+            if let Caller::View(view) = &caller {
+                for dependent in view::dependents(&around.state, *view) {
+                    lines.push((view::described(around, dependent.view.oid), view::described(around, dependent.of)));
+                    self.changes.push(view::dropped_change(&around.state, dependent.view.oid));
+                }
+            }
+            self.remove(around, caller)?;
+            match self.found.iter_mut().find(|(known, _)| Some(*known) == made) {
+                Some((_, behind)) => behind.extend(lines),
+                None => self.found.push((oid, lines)),
+            }
+        }
+        Ok(())
+    }
+
+    /// A trigger that calls the function.
+    pub(super) fn add_trigger(&mut self, table: &Arc<Table>, trigger: Oid, name: String, on: &str) {
+        self.found.push((trigger, vec![(name, on.to_owned())]));
+        self.table(table).triggers.retain(|own| own.oid != trigger);
+    }
+
+    fn table(&mut self, table: &Arc<Table>) -> &mut Table {
+        self.tables.entry(table.oid).or_insert_with(|| Table::clone(table))
+    }
+
+    fn remove(&mut self, around: &DdlContext, caller: Caller) -> Result<(), Report> {
+        match caller {
+            Caller::Default(table, attnum) => {
+                let columns = &mut self.table(&table).columns;
+                columns.iter_mut().filter(|column| column.attnum == attnum).for_each(|column| column.default = None);
+            }
+            Caller::Column(table, attnum) => {
+                let more = alter_column::drop_plain_column(self.table(&table), attnum, around)?;
+                self.changes.extend(more);
+            }
+            Caller::Check(table, check) => self.table(&table).checks.retain(|own| own.oid != check),
+            Caller::Trigger(table, trigger) => self.table(&table).triggers.retain(|own| own.oid != trigger),
+            Caller::Index(index) => self.changes.push(Change::DropIndex(index)),
+            Caller::Policy(policy) => self.changes.push(RoleChange::DropPolicy(policy).into()),
+            Caller::View(view) => self.changes.push(view::dropped_change(&around.state, view)),
+            Caller::TypeCheck(ty, check) => {
+                let ty = self.types.entry(ty.oid).or_insert_with(|| UserType::clone(&ty));
+                if let UserTypeKind::Domain(domain) = &mut ty.kind {
+                    domain.checks.retain(|own| own.oid != check);
+                }
+            }
+            Caller::Type(ty) => {
+                self.changes.extend(around.dependents(&ty, &[]).dropped(around)?);
+                self.changes.push(Change::DropType(ty.oid));
+            }
+        }
+        Ok(())
+    }
+
+    /// The changes that drop it all, unless it stays without CASCADE.
+    pub(super) fn decided(self, session: &mut SessionState, what: &str, cascade: bool) -> Result<Vec<Change>, Report> {
+        if self.found.is_empty() {
+            return Ok(self.into_changes());
+        }
+        if !cascade {
+            let message = format!("cannot drop {what} because other objects depend on it");
+            return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(self.lines().join("\n"))
+                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        }
+        session.notices.push(cascades_to(&self.names()));
+        Ok(self.into_changes())
+    }
+
+    fn sorted(&self) -> Vec<&(String, String)> {
+        let mut found: Vec<_> = self.found.iter().collect();
+        found.sort_by_key(|(oid, _)| *oid);
+        found.into_iter().flat_map(|(_, lines)| lines).collect()
+    }
+
+    /// What depends on what.
+    fn lines(&self) -> Vec<String> {
+        self.sorted().into_iter().map(|(name, on)| format!("{name} depends on {on}")).collect()
+    }
+
+    /// As notices name it.
+    fn names(&self) -> Vec<String> {
+        self.sorted().into_iter().map(|(name, _)| name.clone()).collect()
+    }
+
+    /// The changes that drop it, each once.
+    fn into_changes(self) -> Vec<Change> {
+        let altered = self.tables.into_values().map(Change::AlterTable).chain(self.types.into_values().map(Change::AlterType));
+        let mut changes: Vec<Change> = Vec::with_capacity(self.changes.len());
+        for change in self.changes.into_iter().chain(altered) {
+            if !changes.contains(&change) {
+                changes.push(change);
+            }
+        }
+        changes
+    }
+}
+
+type Found = Vec<(Oid, String, Caller)>;
+
+/// The definitions that call something.
+fn callers(around: &DdlContext, called: Oid) -> Found {
+    let state = &around.state;
+    let mut found = Vec::new();
+    for table in state.tables_mentioning(called) {
+        match &table.materialized {
+            Some(view) if uses(&view.query.text, called) => {
+                found.push((table.oid, view::described(around, table.oid), Caller::View(table.oid)));
+            }
+            Some(_) => {}
+            None => of_table(around, table, called, &mut found),
+        }
+    }
+    for view in state.views_mentioning(called).filter(|view| uses(&view.query.text, called)) {
+        found.push((view.oid, view::described(around, view.oid), Caller::View(view.oid)));
+    }
+    for policy in
+        state.policies_mentioning(called).filter(|policy| policy.using.iter().chain(&policy.check).any(|query| uses(&query.text, called)))
+    {
+        found.push((policy.oid, policies::described(around, policy), Caller::Policy(policy.oid)));
+    }
+    for ty in state.types_mentioning(called) {
+        let Some(domain) = ty.domain() else { continue };
+        if domain.default.as_ref().is_some_and(|text| uses(text, called)) {
+            found.push((ty.oid, format!("type {}", ty.value_type().plain_name()), Caller::Type(Arc::clone(ty))));
+            continue;
+        }
+        let checks = domain.checks.iter().filter(|check| uses(&check.expression, called));
+        found.extend(checks.map(|check| (check.oid, format!("constraint {}", check.name), Caller::TypeCheck(Arc::clone(ty), check.oid))));
+    }
+    found
+}
+
+fn of_table(around: &DdlContext, table: &Arc<Table>, called: Oid, found: &mut Found) {
+    let name = view::described(around, table.oid);
+    for column in table.visible_columns().filter(|column| column.default.as_ref().is_some_and(|text| uses(text, called))) {
+        if column.generated == Some(Generated::Stored) {
+            found.push((table.oid, format!("column {} of {name}", column.name), Caller::Column(Arc::clone(table), column.attnum)));
+        } else {
+            let what = format!("default value for column {} of {name}", column.name);
+            found.push((table.oid, what, Caller::Default(Arc::clone(table), column.attnum)));
+        }
+    }
+    for check in table.checks.iter().filter(|check| uses(&check.expression, called)) {
+        found.push((check.oid, format!("constraint {} on {name}", check.name), Caller::Check(Arc::clone(table), check.oid)));
+    }
+    for index in around.state.indexes_of(table) {
+        let mut parts = index.columns.iter().filter_map(|column| column.expression.as_ref()).chain(&index.predicate);
+        if parts.any(|part| uses(&part.text, called)) {
+            found.push((index.oid, format!("index {}", index.name), Caller::Index(index.oid)));
+        }
+    }
+    for trigger in table.triggers.iter().filter(|trigger| trigger.condition.as_ref().is_some_and(|text| uses(text, called))) {
+        found.push((trigger.oid, format!("trigger {} on {name}", trigger.name), Caller::Trigger(Arc::clone(table), trigger.oid)));
+    }
+}

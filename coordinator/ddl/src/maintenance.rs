@@ -1,0 +1,129 @@
+//! VACUUM, ANALYZE, CLUSTER and CHECKPOINT.
+//!
+//! Workers remove old row versions by themselves, plans use no statistics, and rows are always in the order of their key. So VACUUM, ANALYZE and CLUSTER only
+//! check what they name. VACUUM FULL compacts the workers' files, which all tables share.
+
+use catalog::objects::Table;
+use catalog::privileges::Members;
+use catalog::roles::CHECKPOINT;
+use catalog::state::CatalogState;
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use executor::result::StatementResult;
+use executor::session::SessionState;
+use schema::built_in::lookup;
+use schema::names::{folded, split_name};
+use sql::maintenance_syntax::{MaintenanceStatement, TableColumns};
+use sql::parse::ParsedStatement;
+use sqlparser::ast::{Ident, ObjectName};
+
+use crate::databases::refuse_in_block;
+use crate::permissions::must_own;
+use crate::rename::key_of;
+use crate::{DdlContext, alter_table, hints, reindex};
+
+/// Runs a maintenance command.
+pub async fn execute(session: &mut SessionState, parsed: &ParsedStatement) -> Result<StatementResult, Report> {
+    let statement = parsed.maintenance.as_deref().ok_or_else(|| Report::internal("a maintenance command without its tree"))?;
+    match statement {
+        MaintenanceStatement::Vacuum { is_full, tables } => {
+            refuse_in_block(session, "VACUUM")?;
+            if check_tables(session, tables, "vacuum")? && *is_full {
+                session.coordinator.compact_storage().await?;
+            }
+        }
+        MaintenanceStatement::Analyze(tables) => _ = check_tables(session, tables, "analyze")?,
+        MaintenanceStatement::Cluster { table: None, .. } => refuse_in_block(session, "CLUSTER")?,
+        MaintenanceStatement::Cluster { table: Some(table), index } => cluster(session, table, index.as_ref())?,
+        MaintenanceStatement::Reindex { target, concurrently } => reindex::execute(session, target, *concurrently).await?,
+        MaintenanceStatement::Checkpoint => {
+            if !session.has_rights_of(CHECKPOINT) {
+                let message = "must be superuser or have privileges of pg_checkpoint to do CHECKPOINT";
+                return Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+            }
+            session.coordinator.checkpoint_storage().await?;
+        }
+    }
+    Ok(StatementResult::Command(statement.tag().to_owned()))
+}
+
+/// What a name stands for.
+pub(super) enum Relation {
+    Table(std::sync::Arc<Table>),
+    /// A system catalog, whose rows are computed.
+    Catalog(Oid),
+    /// A view, an index or a sequence.
+    Other,
+}
+
+/// The relation of a name; 42P01 or 3F000 when there is none.
+pub(super) fn relation(around: &DdlContext, name: &ObjectName) -> Result<Relation, Report> {
+    let find = |state: &CatalogState, schema: &str, name: &str| match state.relation_named(schema, name) {
+        Some(oid) => Some(state.table(oid).map_or(Relation::Other, Relation::Table)),
+        None => lookup::oid_of(state, schema, name).map(Relation::Catalog),
+    };
+    match around.named(name, find)? {
+        Some(relation) => Ok(relation),
+        None if key_of(around, name)?.is_some() => Ok(Relation::Other),
+        None => Err(around.missing(name)),
+    }
+}
+
+/// 42809 for a relation that has no rows of its own.
+pub(super) fn no_table(name: &str) -> Report {
+    Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a table or materialized view"))
+}
+
+/// Checks the tables of a VACUUM or an ANALYZE, and warns of those that it skips; answers whether one is left.
+fn check_tables(session: &mut SessionState, tables: &[TableColumns], verb: &str) -> Result<bool, Report> {
+    let (around, role) = (DdlContext::of(session), session.role());
+    let state = &around.state;
+    let owns = |object: Oid| state.has_rights_of(role, state.owner(object));
+    let may = |table: Oid| owns(state.own_database()) || owns(table);
+    if tables.is_empty() {
+        return Ok(owns(state.own_database()) || state.tables().any(|table| owns(table.oid)));
+    }
+    let mut is_any_left = false;
+    for TableColumns { table: name, columns } in tables {
+        let reason = match relation(&around, name)? {
+            Relation::Table(table) if may(table.oid) => check_columns(&table, columns).map(|()| None)?,
+            Relation::Catalog(oid) if may(oid) => None,
+            Relation::Table(_) => Some(format!("only table or database owner can {verb} it")),
+            Relation::Catalog(_) => Some(format!("only superuser or database owner can {verb} it")),
+            Relation::Other => Some(format!("cannot {verb} non-tables or special system tables")),
+        };
+        match reason {
+            Some(reason) => {
+                session.notices.push(Report::new(SqlState::WARNING, format!("skipping \"{}\" --- {reason}", split_name(name)?.1)))
+            }
+            None => is_any_left = true,
+        }
+    }
+    Ok(is_any_left)
+}
+
+fn check_columns(table: &Table, columns: &[Ident]) -> Result<(), Report> {
+    let mut seen = Vec::with_capacity(columns.len());
+    for name in columns.iter().map(folded) {
+        let at = alter_table::place(table, &name)?;
+        if seen.contains(&at) {
+            let message = format!("column \"{name}\" of relation \"{}\" appears more than once", table.name);
+            return Err(Report::new(SqlState::DUPLICATE_COLUMN, message));
+        }
+        seen.push(at);
+    }
+    Ok(())
+}
+
+fn cluster(session: &SessionState, name: &ObjectName, index: Option<&Ident>) -> Result<(), Report> {
+    let (around, bare) = (DdlContext::of(session), split_name(name)?.1);
+    match relation(&around, name)? {
+        Relation::Table(table) => {
+            must_own(&around.state, session.role(), table.oid, "table", &bare)?;
+            index.map_or(Ok(()), |index| hints::check_cluster_index(&around.state, &table, index))
+        }
+        Relation::Catalog(oid) => must_own(&around.state, session.role(), oid, "table", &bare),
+        Relation::Other => Err(no_table(&bare)),
+    }
+}

@@ -1,0 +1,126 @@
+//! Foreign keys.
+//!
+//! # How it goes
+//!
+//! Whoever adds a row's change to a [`WriteSet`](schema::write_set::WriteSet) of a table that references others, or is referenced, leaves a
+//! [`RowEvent`] with it ([`TableKeys::concern`]); when the write is sent, the session keeps the event. At the end of the statement
+//! [`check::finish_statement`] makes [`Task`]s of the events, one for each constraint that is concerned, and carries them out in batches:
+//!
+//! - a row references something new: the rows that it references are locked KEY SHARE at their owners, so that they stay until the commit
+//!   (`parents`). One that is not there is a violation;
+//! - a referenced row is gone, or its key has changed: the rows that reference it are looked for in the newest state, through an index where
+//!   there is one (`children`). There may be none (NO ACTION, RESTRICT), or they are deleted or changed (`actions`), which leaves
+//!   new events, until no more are left.
+//!
+//! What is deferred waits in the transaction block ([`deferred`]) until the commit or SET CONSTRAINTS.
+//!
+//! # Why no orphan is missed
+//!
+//! Who inserts a child writes it first and then locks the parent; who deletes a parent locks it first (FOR UPDATE conflicts with KEY SHARE) and then
+//! looks for children at a timestamp that is taken under that lock. Whichever has the lock first, the other sees what it did: the deleter finds
+//! the child, which was committed before its lock was free, or the inserter finds the parent gone.
+//!
+//! # What it costs
+//!
+//! A statement that writes such a table runs in a transaction block of its own when there is none ([`execute`]). A table without foreign keys has no
+//! [`TableKeys`], and nothing is done for it.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use catalog::objects::{ForeignKey, Table};
+use catalog::state::CatalogState;
+use common::datum::Datum;
+use common::error::Report;
+use common::ids::Oid;
+use functions::context::SessionSettings;
+use futures::future::BoxFuture;
+use schema::foreign_keys::CompiledKey;
+use schema::schema_view::SchemaView;
+use sql::bound::BoundStatement;
+
+use crate::prepared::Prepared;
+use crate::result::StatementResult;
+use crate::session::SessionState;
+use crate::transaction_control::end_implicit;
+
+mod actions;
+pub mod check;
+mod children;
+mod parents;
+
+/// How often rows that others change meanwhile are looked for again.
+const ATTEMPTS_MAX: u32 = 100;
+
+/// The violation of a row that was there before its constraint.
+pub fn violation_of_existing(
+    state: &CatalogState,
+    child: &Table,
+    definition: &ForeignKey,
+    values: &[Datum],
+    session: &SessionState,
+) -> Result<Report, Report> {
+    let key = CompiledKey::new(state, child, definition, &session.expression_settings())?;
+    let mixes = values.iter().any(Datum::is_null);
+    Ok(if mixes { key.mixes_nulls() } else { key.not_present(values, session.settings.format()) })
+}
+
+/// Whether a statement writes tables that have foreign keys, or are referenced.
+pub fn concerns(statement: &BoundStatement, view: &SchemaView, settings: &SessionSettings) -> Result<bool, Report> {
+    let has_own = |table: Oid| -> Result<bool, Report> {
+        Ok(view.target_table(table, settings)?.is_some_and(|target| target.foreign_keys.is_some()))
+    };
+    let has_keys = |table: Oid| -> Result<bool, Report> {
+        let has_heirs = view.state().children(table).next().is_some();
+        let heirs = if has_heirs { view.state().descendants(table) } else { Vec::new() };
+        std::iter::once(table).chain(heirs.iter().map(|heir| heir.oid)).map(has_own).try_fold(false, |any, has| Ok(any | has?))
+    };
+    match statement {
+        BoundStatement::Insert(insert) => has_keys(insert.target),
+        BoundStatement::Update(update) => has_keys(update.target),
+        BoundStatement::Delete(delete) => has_keys(delete.target),
+        BoundStatement::Merge(merge) => has_keys(merge.target),
+        BoundStatement::Parts(parts) => {
+            for part in &parts.parts {
+                if concerns(&part.statement, view, settings)? {
+                    return Ok(true);
+                }
+            }
+            concerns(&parts.main, view, settings)
+        }
+        BoundStatement::Explain { statement, analyze, .. } => Ok(*analyze && concerns(statement, view, settings)?),
+        BoundStatement::Query { .. }
+        | BoundStatement::Cursor(_)
+        | BoundStatement::Maintenance(_)
+        | BoundStatement::Object(_)
+        | BoundStatement::Routine(_)
+        | BoundStatement::Call(_)
+        | BoundStatement::Database(_)
+        | BoundStatement::TwoPhase(_)
+        | BoundStatement::Utility(_)
+        | BoundStatement::Empty => Ok(false),
+    }
+}
+
+/// Runs a statement that concerns foreign keys: in a block of its own, unless there is one.
+pub fn execute<'a>(
+    session: &'a mut SessionState,
+    prepared: &'a Arc<Prepared>,
+    parameters: Vec<Datum>,
+) -> BoxFuture<'a, Result<StatementResult, Report>> {
+    Box::pin(async move {
+        let is_alone = session.open_block(true);
+        let result = crate::execute::execute_checked(session, prepared, parameters).await;
+        if result.is_err() {
+            session.statement.row_events.clear();
+        }
+        if is_alone {
+            let ended = end_implicit(session, result.is_ok()).await;
+            return result.and_then(|result| ended.map(|()| result));
+        }
+        result
+    })
+}
+
+/// The compiled keys of a round of tasks, by constraint.
+type Keys = HashMap<Oid, Arc<CompiledKey>>;

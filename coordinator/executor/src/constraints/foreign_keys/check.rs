@@ -1,0 +1,277 @@
+//! From what a statement wrote to what its foreign keys demand, in batches.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use catalog::objects::ReferentialAction;
+use common::datum::Datum;
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use futures::future::BoxFuture;
+use schema::foreign_keys::CompiledKey;
+use schema::write_set::RowEvent;
+use txn::deferred::{Task, What};
+
+use super::children::{self, Gone};
+use super::parents::{self, Wanted};
+use super::{Keys, actions};
+use crate::execute::{STALE_ATTEMPTS, STALE_PAUSE, is_stale};
+use crate::session::SessionState;
+use crate::triggers;
+
+/// Events that a statement may leave at most.
+const EVENTS_MAX: usize = 20_000_000;
+/// So many new rows are looked at while a statement that adds rows goes on.
+const EARLY_FROM: usize = 20_000;
+/// Keys that a statement remembers to have found.
+const FOUND_MAX: usize = 1_000_000;
+
+/// What a statement has found of rows that it references; they are locked.
+pub type FoundKeys = HashSet<(Oid, Bytes)>;
+
+/// A violation, and which task's it is.
+type Violation = (usize, Oid, Report);
+
+/// The end of a statement: checks what it wrote, does what follows from it, and runs the triggers of its rows.
+pub fn finish_statement(session: &mut SessionState) -> BoxFuture<'_, Result<(), Report>> {
+    Box::pin(async move {
+        let mut found = std::mem::take(&mut session.statement.found_keys);
+        let mut fired = Vec::new();
+        while !session.statement.row_events.is_empty() {
+            let events = std::mem::take(&mut session.statement.row_events);
+            fired.extend(triggers::after_row_events(session, &events)?);
+            let (tasks, keys) = tasks_of(session, events)?;
+            let now = defer(session, tasks, &keys)?;
+            run(session, now, &keys, &mut found, None).await?;
+        }
+        triggers::after_rows(session, fired).await
+    })
+}
+
+/// Keeps the tasks that wait for the end of the transaction; gives the others.
+fn defer(session: &mut SessionState, tasks: Vec<Task>, keys: &Keys) -> Result<Vec<Task>, Report> {
+    let waits = |task: &Task| session.transaction.defers(&keys[&task.constraint], task);
+    let (deferred, now): (Vec<Task>, Vec<Task>) = tasks.into_iter().partition(waits);
+    session.transaction.defer(deferred)?;
+    Ok(now)
+}
+
+/// Looks for what many new rows reference while their statement goes on, so that not all of them must be remembered. What is not there yet may come.
+pub async fn look_early(session: &mut SessionState) -> Result<(), Report> {
+    if session.statement.row_events.len() > EVENTS_MAX {
+        return Err(Report::new(SqlState::OUT_OF_MEMORY, "out of memory")
+            .with_detail("Too many rows of one statement wait for the check of a foreign key, or for a trigger."));
+    }
+    if session.statement.row_events.len() < EARLY_FROM
+        || !triggers::after_row_events(session, &session.statement.row_events[..1])?.is_empty()
+    {
+        return Ok(());
+    }
+    let mut found = std::mem::take(&mut session.statement.found_keys);
+    let events = std::mem::take(&mut session.statement.row_events);
+    let is_new = |event: &RowEvent| event.old.is_none();
+    let (new, mut left): (Vec<RowEvent>, Vec<RowEvent>) = events.into_iter().partition(is_new);
+    let (tasks, keys) = tasks_of(session, new.clone())?;
+    let now = defer(session, tasks, &keys)?;
+    let mut missing = HashSet::new();
+    run(session, now, &keys, &mut found, Some(&mut missing)).await?;
+    left.extend(new.into_iter().filter(|event| missing.contains(&event.key)));
+    session.statement.found_keys = found;
+    session.statement.row_events = left;
+    Ok(())
+}
+
+/// Carries out what was deferred, of these constraints or of all.
+pub fn run_deferred<'a>(session: &'a mut SessionState, constraints: Option<&'a [Oid]>) -> BoxFuture<'a, Result<(), Report>> {
+    Box::pin(async move {
+        let tasks = session.transaction.take_deferred(constraints);
+        let (fired, tasks): (Vec<Task>, Vec<Task>) = tasks.into_iter().partition(|task| matches!(task.what, What::Fires(_)));
+        if !fired.is_empty() {
+            triggers::after_deferred(session, &fired).await?;
+        }
+        for _ in 0..STALE_ATTEMPTS {
+            match run_tasks(session, &tasks).await {
+                Err(error) if is_stale(&error) => tokio::time::sleep(STALE_PAUSE).await,
+                other => return other,
+            }
+        }
+        run_tasks(session, &tasks).await
+    })
+}
+
+async fn run_tasks(session: &mut SessionState, tasks: &[Task]) -> Result<(), Report> {
+    if tasks.is_empty() {
+        return Ok(());
+    }
+    let (view, settings) = (session.view(), session.expression_settings());
+    let mut keys = Keys::new();
+    for task in tasks {
+        let target = view.target_table(task.child, &settings)?;
+        let references = target.as_ref().and_then(|target| target.foreign_keys.as_ref()).map(|keys| keys.references.as_slice());
+        let key = references.unwrap_or_default().iter().find(|key| key.definition.oid == task.constraint);
+        keys.extend(key.map(|key| (task.constraint, Arc::clone(key))));
+    }
+    // A constraint that was dropped meanwhile demands nothing.
+    let tasks: Vec<Task> = tasks.iter().filter(|task| keys.contains_key(&task.constraint)).cloned().collect();
+    run(session, tasks, &keys, &mut HashSet::new(), None).await
+}
+
+/// The tasks of events, with the keys that they name. A replica has none, and neither has a key that DISABLE TRIGGER ALL has suspended.
+fn tasks_of(session: &SessionState, events: Vec<RowEvent>) -> Result<(Vec<Task>, Keys), Report> {
+    let (view, settings) = (session.view(), session.expression_settings());
+    let (mut tasks, mut keys) = (Vec::new(), Keys::new());
+    if session.settings.is_replica() {
+        return Ok((tasks, keys));
+    }
+    for (number, event) in events.into_iter().enumerate() {
+        let Some(target) = view.target_table(event.table, &settings)? else { continue };
+        let Some(of_table) = &target.foreign_keys else { continue };
+        let mut add = |key: &Arc<CompiledKey>, what: What| {
+            keys.entry(key.definition.oid).or_insert_with(|| Arc::clone(key));
+            tasks.push(Task { constraint: key.definition.oid, child: key.child, number, what });
+        };
+        for key in of_table.referenced_by.iter().filter(|key| !key.definition.is_action_disabled) {
+            add_gone(key, &event, &mut add);
+        }
+        for key in of_table.references.iter().filter(|key| !key.definition.is_check_disabled) {
+            let Some(new) = &event.new else { continue };
+            let values = key.child_values(new);
+            let is_same = event.old.as_ref().is_some_and(|old| key.child_values(old) == values);
+            let nulls = values.iter().filter(|value| value.is_null()).count();
+            // With MATCH SIMPLE a NULL references nothing; with MATCH FULL only NULLs do.
+            if nulls == values.len() || (nulls > 0 && !key.definition.is_full) || (is_same && !moves(&target, &event)?) {
+                continue;
+            }
+            add(key, What::Referencing { row: event.key.clone(), values });
+        }
+    }
+    Ok((tasks, keys))
+}
+
+fn moves(target: &schema::target_table::TargetTable, event: &RowEvent) -> Result<bool, Report> {
+    event.old.as_ref().map_or(Ok(false), |old| Ok(target.key(old)? != event.key))
+}
+
+fn add_gone(key: &Arc<CompiledKey>, event: &RowEvent, add: &mut impl FnMut(&Arc<CompiledKey>, What)) {
+    let Some(old) = &event.old else { return };
+    let old = key.parent_values(old);
+    let new = event.new.as_ref().map(|new| key.parent_values(new));
+    if new.as_ref() == Some(&old) || old.iter().any(Datum::is_null) {
+        return;
+    }
+    let action = if new.is_some() { key.definition.on_update } else { key.definition.on_delete };
+    add(key, What::Gone { action, old, new });
+}
+
+/// Carries out tasks; tells the first violation. With `missing`, rows that reference what is not there are no violation yet.
+async fn run(
+    session: &mut SessionState,
+    tasks: Vec<Task>,
+    keys: &Keys,
+    found: &mut FoundKeys,
+    mut missing: Option<&mut HashSet<Bytes>>,
+) -> Result<(), Report> {
+    // Deletions and updates of a constraint's rows apart: they may have other actions.
+    let mut gone: BTreeMap<(Oid, bool), Vec<Gone>> = BTreeMap::new();
+    let mut referencing: BTreeMap<Oid, Vec<Reference>> = BTreeMap::new();
+    for task in tasks {
+        let key = &keys[&task.constraint];
+        match task.what {
+            What::Gone { action, old, new } => {
+                let canonical = key.canonical(&old)?;
+                let gone = gone.entry((task.constraint, new.is_some())).or_default();
+                gone.push(Gone { number: task.number, action, canonical, old, new });
+            }
+            What::Referencing { row, values } => {
+                referencing.entry(task.constraint).or_default().push(Reference { number: task.number, row, values });
+            }
+            // Triggers are no keys.
+            What::Fires(_) => {}
+        }
+    }
+    let mut violations: Vec<Violation> = Vec::new();
+    for ((constraint, _), rows) in gone {
+        let key = &keys[&constraint];
+        let violation = match rows[0].action {
+            action @ (ReferentialAction::NoAction | ReferentialAction::Restrict) => {
+                children::refuse(session, key, &rows, action == ReferentialAction::NoAction).await?
+            }
+            ReferentialAction::Cascade | ReferentialAction::SetNull | ReferentialAction::SetDefault => {
+                actions::carry_out(session, key, &rows).await?
+            }
+        };
+        violations.extend(violation.map(|(number, report)| (number, constraint, report)));
+    }
+    for (constraint, rows) in referencing {
+        let violation = check_references(session, &keys[&constraint], rows, found, missing.as_deref_mut()).await?;
+        violations.extend(violation.map(|(number, report)| (number, constraint, report)));
+    }
+    match violations.into_iter().min_by_key(|(number, constraint, _)| (*number, *constraint)) {
+        Some((_, _, report)) => Err(report),
+        None => Ok(()),
+    }
+}
+
+/// A row of the referencing table, and what it references.
+struct Reference {
+    number: usize,
+    row: Bytes,
+    values: Vec<Datum>,
+}
+
+async fn check_references(
+    session: &mut SessionState,
+    key: &Arc<CompiledKey>,
+    rows: Vec<Reference>,
+    found: &mut FoundKeys,
+    missing: Option<&mut HashSet<Bytes>>,
+) -> Result<Option<(usize, Report)>, Report> {
+    let referenced = key.definition.oid;
+    let mut wanted: Vec<Wanted> = Vec::new();
+    let mut asked: HashSet<Bytes> = HashSet::new();
+    let mut canonical_of = Vec::with_capacity(rows.len());
+    for row in &rows {
+        if row.values.iter().any(Datum::is_null) {
+            canonical_of.push(None);
+            continue;
+        }
+        let values = key.wanted(&row.values)?;
+        let canonical = values.as_ref().map(|values| key.canonical(values)).transpose()?;
+        if let (Some(values), Some(canonical)) = (values, &canonical)
+            && !found.contains(&(referenced, canonical.clone()))
+            && asked.insert(canonical.clone())
+        {
+            wanted.push(Wanted { values, canonical: canonical.clone() });
+        }
+        canonical_of.push(canonical);
+    }
+    let is_there = parents::lock(session, key, &wanted).await?;
+    if found.len() > FOUND_MAX {
+        found.clear();
+    }
+    let mut absent = HashSet::new();
+    for (wanted, is_there) in wanted.into_iter().zip(is_there) {
+        if is_there {
+            found.insert((referenced, wanted.canonical));
+        } else {
+            absent.insert(wanted.canonical);
+        }
+    }
+    let is_missing = |canonical: &Option<Bytes>| canonical.as_ref().is_none_or(|canonical| absent.contains(canonical));
+    let violating = rows.into_iter().zip(canonical_of).filter(|(_, canonical)| is_missing(canonical)).map(|(row, _)| row);
+    if let Some(missing) = missing {
+        missing.extend(violating.map(|row| row.row));
+        return Ok(None);
+    }
+    for row in violating {
+        // What was written later may have taken the row away.
+        if parents::still_references(session, key, &row.row, &row.values).await? {
+            let mixes = row.values.iter().any(Datum::is_null);
+            let report = if mixes { key.mixes_nulls() } else { key.not_present(&row.values, session.settings.format()) };
+            return Ok(Some((row.number, report)));
+        }
+    }
+    Ok(None)
+}

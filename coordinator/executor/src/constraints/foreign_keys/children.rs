@@ -1,0 +1,249 @@
+//! The rows that reference: found in the newest state, through an index or the table's key where there is one that fits, by a scan otherwise.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use arrow::array::{Array, AsArray, RecordBatch};
+use arrow::datatypes::UInt64Type;
+use bytes::Bytes;
+use catalog::objects::ReferentialAction;
+use common::columns;
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::ids::Timestamp;
+use common::types::{Scalar, SqlType};
+use futures::StreamExt;
+use query::context::StatementContext;
+use query::freshness::IndexFreshness;
+use rpc::worker_api::{LockMode, ReadAt};
+use schema::foreign_keys::{CompiledKey, Conversion, as_integer};
+use schema::isolation::concurrent_change;
+use schema::target_table::TargetTable;
+use sql::bound::{BoundStatement, ROW_IDENTITY};
+use types::quoting::quote_ident;
+
+use super::ATTEMPTS_MAX;
+use super::parents::{self, Wanted};
+use crate::locks::lock_rows::lock_rows;
+use crate::read::select::{run_plan, statement_context};
+use crate::session::{SessionState, definer};
+
+/// Keys that are looked for together through an index.
+const KEYS_BY_INDEX: usize = 1_024;
+/// Keys that are looked for by one scan.
+const KEYS_BY_SCAN: usize = 16_384;
+/// So many integers may be looked for as a range.
+const DENSE_FROM: i64 = 8;
+
+/// A referenced row that is gone, or has another key now.
+pub(super) struct Gone {
+    pub number: usize,
+    pub action: ReferentialAction,
+    pub canonical: Bytes,
+    pub old: Vec<Datum>,
+    pub new: Option<Vec<Datum>>,
+}
+
+/// A referencing row.
+pub(super) struct Child {
+    pub key: Bytes,
+    pub version: Timestamp,
+    /// What it references, as bytes.
+    pub parent: Bytes,
+}
+
+pub(super) fn child_table(session: &SessionState, key: &CompiledKey) -> Result<Arc<TargetTable>, Report> {
+    let found = session.view().target_table(key.child, &session.expression_settings())?;
+    found.ok_or_else(|| Report::internal("a referencing table has gone"))
+}
+
+/// NO ACTION and RESTRICT: the first of the rows that is still referenced. With NO ACTION another row may have taken its place.
+pub(super) async fn refuse(
+    session: &mut SessionState,
+    key: &Arc<CompiledKey>,
+    gone: &[Gone],
+    may_be_replaced: bool,
+) -> Result<Option<(usize, Report)>, Report> {
+    for _ in 0..ATTEMPTS_MAX {
+        let children = find(session, key, gone).await?;
+        if children.is_empty() {
+            return Ok(None);
+        }
+        let Some(mut referenced) = locked_references(session, key, children).await? else { continue };
+        if may_be_replaced {
+            let wanted = gone.iter().filter(|gone| referenced.contains(&gone.canonical));
+            let wanted: Vec<Wanted> = wanted.map(|gone| Wanted { values: gone.old.clone(), canonical: gone.canonical.clone() }).collect();
+            let is_there = parents::lock(session, key, &wanted).await?;
+            for (wanted, _) in wanted.iter().zip(is_there).filter(|(_, is_there)| *is_there) {
+                referenced.remove(&wanted.canonical);
+            }
+        }
+        let first = gone.iter().find(|gone| referenced.contains(&gone.canonical));
+        return Ok(first.map(|gone| (gone.number, key.still_referenced(&gone.old, session.settings.format()))));
+    }
+    Err(concurrent_change(false))
+}
+
+/// What one row for each referenced key references, under its lock; `None` when one has changed meanwhile.
+async fn locked_references(session: &mut SessionState, key: &CompiledKey, children: Vec<Child>) -> Result<Option<HashSet<Bytes>>, Report> {
+    let target = child_table(session, key)?;
+    let mut firsts: HashMap<Bytes, Child> = HashMap::new();
+    for child in children {
+        firsts.entry(child.parent.clone()).or_insert(child);
+    }
+    let firsts: Vec<Child> = firsts.into_values().collect();
+    let (wait, coordinator) = (session.lock_wait(), Arc::clone(&session.coordinator));
+    let keeps_snapshot = session.transaction.snapshot().is_some();
+    let transaction = session.transaction.transaction(&coordinator).await?;
+    let transaction = transaction.ok_or_else(|| Report::internal("a foreign key is checked outside of a transaction"))?;
+    let keys = firsts.iter().map(|child| child.key.clone()).collect();
+    let locked = lock_rows(transaction, &target, keys, LockMode::ForKeyShare, wait).await?;
+    let mut referenced = HashSet::new();
+    for (child, found) in firsts.into_iter().zip(locked) {
+        let Some(found) = found else {
+            // Who keeps a snapshot cannot look again.
+            return if keeps_snapshot { Err(concurrent_change(false)) } else { Ok(None) };
+        };
+        if found.version != child.version && !key.references(&target.decode(&found.row)?, &child.parent)? {
+            return Ok(None);
+        }
+        referenced.insert(child.parent);
+    }
+    Ok(Some(referenced))
+}
+
+/// The rows of the referencing table that reference one of these.
+pub(super) async fn find(session: &mut SessionState, key: &CompiledKey, gone: &[Gone]) -> Result<Vec<Child>, Report> {
+    let target = child_table(session, key)?;
+    let wanted: HashSet<&Bytes> = gone.iter().map(|gone| &gone.canonical).collect();
+    let context = newest(session).await?;
+    let at_once = if has_access(session, &target, key) { KEYS_BY_INDEX } else { KEYS_BY_SCAN };
+    let (mut children, memory) = (Vec::new(), query::memory::Reservation::new("the referencing rows"));
+    let mut in_order: Vec<&Gone> = gone.iter().collect();
+    in_order.sort_by(|a, b| a.canonical.cmp(&b.canonical));
+    for chunk in in_order.chunks(at_once) {
+        let Some((text, parameters)) = search(&target, key, chunk)? else { continue };
+        let declared: Vec<_> = parameters.iter().map(|(ty, _)| Some(*ty)).collect();
+        let values: Vec<Datum> = parameters.into_iter().map(|(_, value)| value).collect();
+        let parsed = sql::parse::parse_statements(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
+        // Whoever changes a row need not be allowed to read those that reference it.
+        let prepared = definer::prepare_as_server(session, &parsed, declared)?;
+        let BoundStatement::Delete(delete) = &prepared.bound.statement else {
+            return Err(Report::internal("the search for referencing rows is another statement"));
+        };
+        let mut stream = run_plan(session, &context, &delete.source, &prepared.bound.parameters, &values).await?;
+        while let Some(batch) = stream.next().await {
+            let batch = batch?;
+            memory.grow(batch.get_array_memory_size())?;
+            read(&batch, &target, key, &wanted, &mut children)?;
+        }
+    }
+    Ok(children)
+}
+
+/// Whether the table's key or an index begins with a referencing column.
+fn has_access(session: &SessionState, target: &TargetTable, key: &CompiledKey) -> bool {
+    let state = session.state();
+    let first_of_indexes = state.indexes_of(&target.table).filter_map(|index| index.columns.first().map(|c| c.attnum));
+    let first_of_key = target.table.partitioning.key_columns.first().copied();
+    first_of_indexes.chain(first_of_key).any(|attnum| key.definition.columns.contains(&attnum))
+}
+
+/// The newest committed state, with what the transaction wrote, whatever snapshot it keeps.
+async fn newest(session: &SessionState) -> Result<Arc<StatementContext>, Report> {
+    let mut context = statement_context(session, &session.view()).await?;
+    let coordinator = &session.coordinator;
+    let snapshot = coordinator.snapshots.keep(coordinator.timestamp().await?);
+    let changed = Arc::make_mut(&mut context);
+    changed.read.at = ReadAt::Snapshot(snapshot.at());
+    changed.kept = Some(snapshot);
+    // The locks say all that the commit must know.
+    changed.reads = None;
+    changed.freshness = IndexFreshness::Strong;
+    Ok(context)
+}
+
+type Parameters = Vec<(SqlType, Datum)>;
+
+/// A statement whose source has the rows that reference these keys, and maybe more; `None` when no row can.
+fn search(target: &TargetTable, key: &CompiledKey, gone: &[&Gone]) -> Result<Option<(String, Parameters)>, Report> {
+    let mut parameters = Parameters::new();
+    let mut conditions = Vec::new();
+    for (at, (_, name)) in key.child_columns.iter().enumerate() {
+        let (child, parent) = (key.child_types[at], key.parent_types[at]);
+        let mut values: Vec<Datum> = match &key.conversions[at] {
+            Conversion::Same | Conversion::Cast(_) => gone.iter().map(|gone| gone.old[at].clone()).collect(),
+            Conversion::Integers(_) => gone.iter().filter_map(|gone| as_integer(&gone.old[at], child.scalar)).collect(),
+        };
+        if values.is_empty() {
+            return Ok(None);
+        }
+        values.sort_by(Datum::sql_cmp);
+        values.dedup_by(|a, b| a.sql_cmp(b) == std::cmp::Ordering::Equal);
+        let name = quote_ident(name);
+        if let Some((first, last)) = dense_run(&values) {
+            conditions.push(format!("{name} BETWEEN ${} AND ${}", parameters.len() + 1, parameters.len() + 2));
+            parameters.extend([(child, first), (child, last)]);
+            continue;
+        }
+        // Few forms of the text, so that it is parsed and bound once.
+        let last = values[values.len() - 1].clone();
+        values.resize(values.len().next_power_of_two(), last);
+        let (column, ty) = match key.conversions[at] {
+            Conversion::Cast(_) => (format!("CAST({name} AS {parent})"), parent),
+            Conversion::Same | Conversion::Integers(_) => (name, child),
+        };
+        let numbers: Vec<String> = (parameters.len() + 1..=parameters.len() + values.len()).map(|n| format!("${n}")).collect();
+        conditions.push(if numbers.len() == 1 {
+            format!("{column} = {}", numbers[0])
+        } else {
+            format!("{column} IN ({})", numbers.join(", "))
+        });
+        parameters.extend(values.into_iter().map(|value| (ty, value)));
+    }
+    let table = format!("{}.{}", quote_ident(&target.schema_name), quote_ident(&target.table.name));
+    Ok(Some((format!("DELETE FROM ONLY {table} WHERE {}", conditions.join(" AND ")), parameters)))
+}
+
+/// The first and the last of many integers between which there are few others: a range says as much, in less.
+fn dense_run(values: &[Datum]) -> Option<(Datum, Datum)> {
+    let integer = |value: &Datum| match as_integer(value, Scalar::Int8) {
+        Some(Datum::Int8(value)) => Some(value),
+        _ => None,
+    };
+    let (first, last) = (values.first()?, values.last()?);
+    let width = integer(last)?.checked_sub(integer(first)?)?;
+    let count = i64::try_from(values.len()).ok()?;
+    (count >= DENSE_FROM && width < count.saturating_mul(2)).then(|| (first.clone(), last.clone()))
+}
+
+fn read(
+    batch: &RecordBatch,
+    target: &TargetTable,
+    key: &CompiledKey,
+    wanted: &HashSet<&Bytes>,
+    children: &mut Vec<Child>,
+) -> Result<(), Report> {
+    let form = || Report::internal("the search for referencing rows gives other columns");
+    let keys = batch.column(0).as_binary_opt::<i32>().ok_or_else(form)?;
+    let versions = batch.column(1).as_primitive_opt::<UInt64Type>().ok_or_else(form)?;
+    let places = key.child_columns.iter().map(|(at, _)| target.visible.iter().position(|visible| visible == at));
+    let places: Vec<usize> = places.collect::<Option<_>>().ok_or_else(form)?;
+    for row in 0..batch.num_rows() {
+        if keys.is_null(row) {
+            continue;
+        }
+        let value = |(place, ty): (&usize, &SqlType)| columns::cell(batch.column(ROW_IDENTITY + place), row, *ty).map_err(|e| e.report());
+        let values: Vec<Datum> = places.iter().zip(&key.child_types).map(value).collect::<Result<_, _>>()?;
+        if values.iter().any(Datum::is_null) {
+            continue;
+        }
+        if let Some(parent) = key.canonical_of_child(&values)?
+            && wanted.contains(&parent)
+        {
+            let version = Timestamp(versions.value(row));
+            children.push(Child { key: Bytes::copy_from_slice(keys.value(row)), version, parent });
+        }
+    }
+    Ok(())
+}

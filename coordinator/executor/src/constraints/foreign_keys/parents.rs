@@ -1,0 +1,276 @@
+//! The rows that are referenced: looked up by the referenced columns, and locked, so that they stay.
+//!
+//! A row is found by the table's own key, or by the entry of the unique index that the constraint rests on. Rows that nobody else has are locked
+//! with one message for each owner; for a row that somebody else is changing it is looked whether it is there at all, before its lock is
+//! waited for: one that somebody is about to insert is not.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use catalog::objects::{Enforcement, Index, IndexScope};
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::ids::{PartitionId, RelationId, Timestamp, WorkerId};
+use futures::future::try_join_all;
+use rpc::worker_api::{FoundRow, GetRequest, LockMode, LockedRow, PartitionRef, ReadAt, Reading, WaitLimit};
+use schema::foreign_keys::CompiledKey;
+use schema::isolation::concurrent_change;
+use schema::target_table::{TargetTable, table_key};
+use txn::coordinator::Coordinator;
+
+use super::ATTEMPTS_MAX;
+use crate::locks::lock_rows::{lock_rows, try_lock_keys};
+use crate::session::SessionState;
+
+/// A referenced row that is wanted.
+#[derive(Clone)]
+pub(super) struct Wanted {
+    /// Values of the referenced columns.
+    pub values: Vec<Datum>,
+    pub canonical: Bytes,
+}
+
+/// Where something lies.
+struct Place {
+    worker: WorkerId,
+    partition: PartitionRef,
+    key: Bytes,
+}
+
+/// Locks the wanted rows against changes of their keys; tells which are there.
+pub(super) async fn lock(session: &mut SessionState, key: &CompiledKey, wanted: &[Wanted]) -> Result<Vec<bool>, Report> {
+    if wanted.is_empty() {
+        return Ok(Vec::new());
+    }
+    let target = parent_table(session, key)?;
+    let lookup = Lookup::new(session, key, &target)?;
+    let mut rows: Vec<Option<FoundRow>> = vec![None; wanted.len()];
+    let mut pending: Vec<usize> = (0..wanted.len()).collect();
+    for _ in 0..ATTEMPTS_MAX {
+        if pending.is_empty() {
+            break;
+        }
+        let asked: Vec<&Wanted> = pending.iter().map(|at| &wanted[*at]).collect();
+        let keys = lookup.row_keys(session, &asked, ReadAt::Newest).await?;
+        let there: Vec<(usize, Bytes)> = pending.iter().zip(keys).filter_map(|(at, key)| Some((*at, key?))).collect();
+        let locked = lock_those_there(session, &target, there.iter().map(|(_, key)| key.clone()).collect()).await?;
+        let mut again = Vec::new();
+        for ((at, _), found) in there.into_iter().zip(locked) {
+            match found {
+                Some(found) if key.canonical(&key.parent_values(&target.decode(&found.row)?))? == wanted[at].canonical => {
+                    rows[at] = Some(found);
+                }
+                // By its own key a row is there or not; an entry may have changed since it was read.
+                _ if lookup.index.is_some() => again.push(at),
+                _ => {}
+            }
+        }
+        pending = again;
+    }
+    if !pending.is_empty() {
+        return Err(concurrent_change(false));
+    }
+    if let Some(snapshot) = session.transaction.snapshot().map(|snapshot| snapshot.at()) {
+        within_snapshot(session, &lookup, wanted, snapshot, &mut rows).await?;
+    }
+    Ok(rows.into_iter().map(|row| row.is_some()).collect())
+}
+
+fn parent_table(session: &SessionState, key: &CompiledKey) -> Result<std::sync::Arc<TargetTable>, Report> {
+    let found = session.view().target_table(key.definition.referenced, &session.expression_settings())?;
+    found.ok_or_else(|| Report::internal("a referenced table has gone"))
+}
+
+/// A transaction that keeps its snapshot sees what is referenced there: what came later is not there; what went later, or has other keys since, is a
+/// conflict.
+async fn within_snapshot(
+    session: &SessionState,
+    lookup: &Lookup<'_>,
+    wanted: &[Wanted],
+    snapshot: Timestamp,
+    rows: &mut [Option<FoundRow>],
+) -> Result<(), Report> {
+    let is_newer = |row: &FoundRow| row.version > snapshot && row.version != Timestamp::MAX;
+    let is_doubtful = |at: &usize| rows[*at].as_ref().is_none_or(is_newer);
+    let doubtful: Vec<usize> = (0..wanted.len()).filter(is_doubtful).collect();
+    if doubtful.is_empty() {
+        return Ok(());
+    }
+    let asked: Vec<&Wanted> = doubtful.iter().map(|at| &wanted[*at]).collect();
+    let seen = lookup.seen(session, &asked, snapshot).await?;
+    for (at, seen) in doubtful.into_iter().zip(seen) {
+        match (&rows[at], seen) {
+            (None, Some(_)) => return Err(concurrent_change(false)),
+            (Some(now), Some(seen)) if !lookup.target.has_same_keys(&now.row, &seen.row)? => return Err(concurrent_change(false)),
+            (Some(_), None) => rows[at] = None,
+            (Some(_), Some(_)) | (None, None) => {}
+        }
+    }
+    Ok(())
+}
+
+/// Locks rows, and waits for those that are there and that somebody else has.
+async fn lock_those_there(session: &mut SessionState, target: &TargetTable, keys: Vec<Bytes>) -> Result<Vec<Option<FoundRow>>, Report> {
+    let (wait, coordinator) = (session.lock_wait(), std::sync::Arc::clone(&session.coordinator));
+    let none = || Report::internal("a foreign key is checked outside of a transaction");
+    let transaction = session.transaction.transaction(&coordinator).await?.ok_or_else(none)?;
+    let skip = wait.with_limit(WaitLimit::Skip);
+    let mut locked = try_lock_keys(transaction, target.version, target.destination(), &keys, LockMode::ForKeyShare, skip).await?;
+    let skipped: Vec<usize> = (0..keys.len()).filter(|at| locked[*at] == LockedRow::Skipped).collect();
+    if !skipped.is_empty() {
+        let reading = Reading { catalog_version: target.version, at: ReadAt::Newest, own: Some(transaction.reading()), wait };
+        let places = skipped.iter().map(|at| Some(place_in(target, keys[*at].clone()))).collect();
+        let seen = get(&coordinator, &reading, target.table.storage, places).await?;
+        let (waited, absent): (Vec<_>, Vec<_>) = skipped.into_iter().zip(seen).partition(|(_, row)| row.is_some());
+        for (at, _) in absent {
+            locked[at] = LockedRow::Missing;
+        }
+        let waited: Vec<usize> = waited.into_iter().map(|(at, _)| at).collect();
+        let wanted = waited.iter().map(|at| keys[*at].clone()).collect();
+        let rows = lock_rows(transaction, target, wanted, LockMode::ForKeyShare, wait).await?;
+        for (at, row) in waited.into_iter().zip(rows) {
+            locked[at] = row.map_or(LockedRow::Missing, LockedRow::Found);
+        }
+    }
+    Ok(locked.into_iter().map(LockedRow::found).collect())
+}
+
+fn place_in(target: &TargetTable, key: Bytes) -> Place {
+    let (worker, partition) = target.destination().route(&key);
+    Place { worker, partition, key }
+}
+
+/// Whether the row at a key of the referencing table still references these values.
+pub(super) async fn still_references(session: &SessionState, key: &CompiledKey, row: &Bytes, values: &[Datum]) -> Result<bool, Report> {
+    let found = session.view().target_table(key.child, &session.expression_settings())?;
+    let target = found.ok_or_else(|| Report::internal("a referencing table has gone"))?;
+    let reading = session.reading(target.version, ReadAt::Newest);
+    let places = vec![Some(place_in(&target, row.clone()))];
+    let found = get(&session.coordinator, &reading, target.table.storage, places).await?.pop().flatten();
+    match found {
+        Some(found) => Ok(key.child_values(&target.decode(&found.row)?) == values),
+        None => Ok(false),
+    }
+}
+
+/// How referenced rows are found.
+struct Lookup<'a> {
+    target: &'a TargetTable,
+    /// For each column of the key, or of the index, its place among the referenced columns.
+    order: Vec<usize>,
+    /// The index, unless the table's own key is referenced.
+    index: Option<std::sync::Arc<Index>>,
+}
+
+impl<'a> Lookup<'a> {
+    fn new(session: &SessionState, key: &CompiledKey, target: &'a TargetTable) -> Result<Self, Report> {
+        let definition = &key.definition;
+        let gone = || Report::internal("what a foreign key rests on has gone");
+        let by_key = |u: &&catalog::objects::UniqueConstraint| u.oid == definition.unique && u.enforced_by == Enforcement::TableKey;
+        let (attnums, index): (Vec<i16>, _) = match target.table.uniques.iter().find(by_key) {
+            Some(_) => (target.table.partitioning.key_columns.clone(), None),
+            None => {
+                let index = session.state().index(definition.unique).ok_or_else(gone)?;
+                (index.columns.iter().map(|c| c.attnum).collect(), Some(index))
+            }
+        };
+        let order = attnums.iter().map(|attnum| definition.referenced_columns.iter().position(|a| a == attnum));
+        Ok(Self { target, order: order.collect::<Option<_>>().ok_or_else(gone)?, index })
+    }
+
+    fn ordered(&self, wanted: &Wanted) -> Vec<Datum> {
+        self.order.iter().map(|at| wanted.values[*at].clone()).collect()
+    }
+
+    /// The keys of the rows in their table; `None` for one that is not there. Those that are found by the table's own key may be not there.
+    async fn row_keys(&self, session: &SessionState, wanted: &[&Wanted], at: ReadAt) -> Result<Vec<Option<Bytes>>, Report> {
+        let Some(index) = &self.index else {
+            return wanted.iter().map(|wanted| self.encoded(&self.target.table.partitioning.key, wanted).map(Some)).collect();
+        };
+        let entries = self.entries(session, index, wanted, at).await?;
+        entries.into_iter().map(|entry| entry.map(|entry| table_key(&entry.row)).transpose()).collect()
+    }
+
+    /// The rows as a snapshot has them, with the transaction's own changes.
+    async fn seen(&self, session: &SessionState, wanted: &[&Wanted], snapshot: Timestamp) -> Result<Vec<Option<FoundRow>>, Report> {
+        let at = ReadAt::Snapshot(snapshot);
+        let keys = self.row_keys(session, wanted, at).await?;
+        let places = keys.into_iter().map(|key| key.map(|key| place_in(self.target, key))).collect();
+        let reading = session.reading(self.target.version, at);
+        get(&session.coordinator, &reading, self.target.table.storage, places).await
+    }
+
+    async fn entries(
+        &self,
+        session: &SessionState,
+        index: &Index,
+        wanted: &[&Wanted],
+        at: ReadAt,
+    ) -> Result<Vec<Option<FoundRow>>, Report> {
+        let reading = session.reading(self.target.version, at);
+        let places = match &index.scope {
+            IndexScope::Global { partitioning, .. } => {
+                let global = self.target.sync_indexes.iter().find(|sync| sync.index.oid == index.oid);
+                let global = global.ok_or_else(|| Report::internal("a unique index is not synchronous"))?;
+                let place = |wanted: &&Wanted| {
+                    let key = self.encoded(&partitioning.key, wanted)?;
+                    let (worker, partition) = global.destination().route(&key);
+                    Ok(Some(Place { worker, partition, key }))
+                };
+                wanted.iter().map(place).collect::<Result<Vec<_>, Report>>()?
+            }
+            IndexScope::Local => wanted.iter().map(|wanted| self.local_place(index, wanted)).collect::<Result<Vec<_>, Report>>()?,
+        };
+        get(&session.coordinator, &reading, index.storage, places).await
+    }
+
+    /// A local unique index has the partition columns among its own, so that they tell the partition.
+    fn local_place(&self, index: &Index, wanted: &Wanted) -> Result<Option<Place>, Report> {
+        let partitioning = &self.target.table.partitioning;
+        let value = |attnum: &i16| {
+            let at = index.columns.iter().position(|c| c.attnum == *attnum)?;
+            wanted.values.get(self.order[at]).cloned()
+        };
+        let values: Option<Vec<Datum>> = partitioning.columns.iter().map(value).collect();
+        let values = values.ok_or_else(|| Report::internal("a local unique index lacks a partition column"))?;
+        let prefix = partitioning.key.key(&values).map_err(|e| e.report())?;
+        let (worker, partition) = self.target.destination().route(&prefix);
+        let entry = self.encoded(&index.key, wanted)?;
+        let key = [&partition.id.0.to_be_bytes()[..], &entry].concat().into();
+        Ok(Some(Place { worker, partition, key }))
+    }
+
+    fn encoded(&self, schema: &partition::key::KeySchema, wanted: &Wanted) -> Result<Bytes, Report> {
+        schema.key(&self.ordered(wanted)).map(Bytes::from).map_err(|e| e.report())
+    }
+}
+
+/// Keys that are read in one partition, with their places in the answer.
+type Asked = (PartitionRef, Vec<(usize, Bytes)>);
+
+/// Reads rows or entries at their owners, all owners at once; nothing where there is no place.
+async fn get(
+    coordinator: &Coordinator,
+    reading: &Reading,
+    relation: RelationId,
+    places: Vec<Option<Place>>,
+) -> Result<Vec<Option<FoundRow>>, Report> {
+    let mut rows = vec![None; places.len()];
+    let mut by_partition: BTreeMap<(WorkerId, PartitionId), Asked> = BTreeMap::new();
+    for (at, place) in places.into_iter().enumerate() {
+        let Some(Place { worker, partition, key }) = place else { continue };
+        by_partition.entry((worker, partition.id)).or_insert_with(|| (partition, Vec::new())).1.push((at, key));
+    }
+    let calls = by_partition.into_iter().map(|((worker, _), (partition, keys))| async move {
+        let context = reading.at_worker(worker);
+        let (places, keys): (Vec<usize>, Vec<Bytes>) = keys.into_iter().unzip();
+        let found = coordinator.worker(worker)?.get(GetRequest { context, relation, partition, keys }).await?;
+        Ok::<_, Report>((places, found))
+    });
+    for (places, found) in try_join_all(calls).await? {
+        for (at, row) in places.into_iter().zip(found) {
+            rows[at] = row;
+        }
+    }
+    Ok(rows)
+}

@@ -1,0 +1,208 @@
+//! The unique keys of a table as places that its rows take: the row's own key, and entries of unique indexes. Whoever locks a place learns which row has it,
+//! and that nobody takes or leaves it before the commit.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use catalog::objects::{Enforcement, Index, IndexScope, Table, UniqueConstraint};
+use catalog::state::CatalogState;
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use common::types::SqlType;
+use query::stored_expression::IndexedValues;
+use rpc::worker_api::{LockMode, LockWait};
+use schema::target_table::{SyncIndex, TargetTable, place, table_key};
+use schema::write_set::RowEvent;
+use txn::transaction::Transaction;
+use types::format_settings::FormatSettings;
+use types::quoting::{quote_ident, quote_literal};
+
+use crate::inner_queries::first_text;
+use crate::locks::lock_rows::{lock_at, lock_keys, lock_rows};
+use crate::session::SessionState;
+
+/// One unique key of a table.
+pub struct UniqueKey<'a> {
+    target: &'a TargetTable,
+    by: By<'a>,
+}
+
+enum By<'a> {
+    TableKey,
+    Global(&'a SyncIndex),
+    /// Its entries lie in the partitions of their rows.
+    Local(Arc<Index>, IndexedValues),
+}
+
+impl<'a> UniqueKey<'a> {
+    /// Those of a table, or the one among them that is named by the oid of its index, or of the constraint that the table's key enforces.
+    pub fn all(state: &CatalogState, target: &'a TargetTable, named: Option<Oid>) -> Result<Vec<Self>, Report> {
+        let is_wanted = |oid: Option<Oid>| named.is_none() || named == oid;
+        let mut all = Vec::new();
+        if target.row_id.is_none() && is_wanted(target.key_constraint) {
+            all.push(Self { target, by: By::TableKey });
+        }
+        for index in target.table.indexes.iter().filter_map(|oid| state.index(*oid)).filter(|i| i.unique && is_wanted(Some(i.oid))) {
+            let by = match index.scope {
+                IndexScope::Local => {
+                    let indexed = IndexedValues::new(&target.table, &index)?;
+                    By::Local(index, indexed)
+                }
+                IndexScope::Global { .. } => match target.sync_indexes.iter().find(|sync| sync.index.oid == index.oid) {
+                    Some(sync) => By::Global(sync),
+                    None => continue,
+                },
+            };
+            all.push(Self { target, by });
+        }
+        Ok(all)
+    }
+
+    /// Locks the place of a stored row; answers the key of the row that has it already.
+    pub async fn lock(
+        &self,
+        transaction: &mut Transaction,
+        (key, stored): (&Bytes, &[Datum]),
+        wait: LockWait,
+    ) -> Result<Option<Bytes>, Report> {
+        let (target, mode) = (self.target, LockMode::ForUpdate);
+        let found = match &self.by {
+            By::TableKey => {
+                let found = lock_rows(transaction, target, vec![key.clone()], mode, wait).await?;
+                return Ok(found.into_iter().flatten().next().map(|_| key.clone()));
+            }
+            By::Global(index) => {
+                let Some(entry) = index.entry(stored, key)?.filter(|entry| entry.is_unique) else { return Ok(None) };
+                lock_keys(transaction, target.version, index.destination(), vec![entry.key], mode, wait).await?.into_iter().flatten().next()
+            }
+            By::Local(index, indexed) => {
+                let values = if indexed.covers(stored)? { indexed.of(stored)? } else { return Ok(None) };
+                if !indexed.are_unique(&values) {
+                    return Ok(None);
+                }
+                let at = target.destination().route(key);
+                let mut entry = at.1.id.0.to_be_bytes().to_vec();
+                index.key.encode(&values, &mut entry).map_err(|e| e.report())?;
+                let found = lock_at(transaction, target.version, index.storage, at, vec![entry.into()], (mode, wait)).await?;
+                found.into_iter().next().and_then(|row| row.found())
+            }
+        };
+        found.map(|entry| table_key(&entry.row)).transpose()
+    }
+}
+
+/// When more keys are checked at once, the whole table is looked at.
+const NAMED_MAX: usize = 50;
+
+/// Looks whether rows that were written have a deferrable key that others have too: 23505.
+///
+/// Its index lets rows in that are alike. Whoever checks a key locks the place that its entries would have if they were unique, and then looks at the newest
+/// state: of two transactions that write the same key, the one that checks later sees what the other has committed, or waits for it.
+pub async fn check(session: &mut SessionState, table: Oid, constraint: Oid, rows: &[RowEvent]) -> Result<(), Report> {
+    let Some(target) = session.view().target_table(table, &session.expression_settings())? else { return Ok(()) };
+    let Some(unique) = target.table.uniques.iter().find(|unique| unique.oid == constraint) else { return Ok(()) };
+    let Enforcement::Index(index) = unique.enforced_by else { return Ok(()) };
+    let state = session.state();
+    let index = state.index(index).ok_or_else(|| Report::internal("the index of a deferrable key has gone"))?;
+    let key_of = |row: &Vec<Datum>| -> Vec<Datum> { unique.columns.iter().map(|attnum| row[place(*attnum)].clone()).collect() };
+    let mut written = Vec::new();
+    for row in rows {
+        let Some(new) = row.new.as_ref().map(key_of) else { continue };
+        if !new.iter().any(Datum::is_null) && row.old.as_ref().map(key_of).as_ref() != Some(&new) {
+            written.push((row.key.clone(), new));
+        }
+    }
+    let wait = session.lock_wait();
+    let coordinator = Arc::clone(&session.coordinator);
+    let block = session.transaction.transaction(&coordinator).await?;
+    let transaction = block.ok_or_else(|| Report::internal("a deferrable key is checked outside of a transaction"))?;
+    lock_places(transaction, &target, &index, &written, wait).await?;
+    let names: Vec<String> =
+        unique.columns.iter().filter_map(|attnum| target.table.column(*attnum)).map(|column| quote_ident(&column.name)).collect();
+    let types: Vec<SqlType> = unique.columns.iter().filter_map(|attnum| target.table.column(*attnum)).map(|column| column.ty).collect();
+    let is_it = |(_, values): &(Bytes, Vec<Datum>)| {
+        // It is read as a value of what it is compared with.
+        let literal = |value: &Datum, ty: SqlType| quote_literal(&types::text_output::to_text(value, ty, &FormatSettings::default()));
+        let equal = names.iter().zip(values).zip(&types).map(|((name, value), ty)| format!("{name} = {}", literal(value, *ty)));
+        format!("({})", equal.collect::<Vec<_>>().join(" AND "))
+    };
+    let among = match written.len() {
+        0 => return Ok(()),
+        // What waits to be checked is checked now: all others have keys of their own.
+        many if many > NAMED_MAX => "true".to_owned(),
+        _ => format!("({})", written.iter().map(is_it).collect::<Vec<_>>().join(" OR ")),
+    };
+    let snapshot = session.transaction.exchange_snapshot(None);
+    let found = duplicated(session, &state, &target.table, &index, &among).await;
+    session.transaction.exchange_snapshot(snapshot);
+    let Some(key) = found? else { return Ok(()) };
+    let message = format!("duplicate key value violates unique constraint \"{}\"", unique.name);
+    let report = Report::new(SqlState::UNIQUE_VIOLATION, message).with_detail(format!("{key} already exists."));
+    Err(target.named(report, Some(&unique.name)))
+}
+
+/// Locks what the entries of keys would be if no others could be like them.
+async fn lock_places(
+    transaction: &mut Transaction,
+    target: &TargetTable,
+    index: &Index,
+    written: &[(Bytes, Vec<Datum>)],
+    wait: LockWait,
+) -> Result<(), Report> {
+    let mode = LockMode::ForUpdate;
+    if let IndexScope::Global { partitioning, .. } = &index.scope {
+        let sync = target.sync_indexes.iter().find(|sync| sync.index.oid == index.oid);
+        let sync = sync.ok_or_else(|| Report::internal("the index of a deferrable key is not synchronous"))?;
+        let keys = written.iter().map(|(_, values)| partitioning.key.key(values).map(Bytes::from).map_err(|e| e.report()));
+        let keys = keys.collect::<Result<Vec<_>, Report>>()?;
+        return lock_keys(transaction, target.version, sync.destination(), keys, mode, wait).await.map(|_| ());
+    }
+    for (row, values) in written {
+        let at = target.destination().route(row);
+        let place = [&at.1.id.0.to_be_bytes()[..], &index.key.key(values).map_err(|e| e.report())?].concat();
+        lock_at(transaction, target.version, index.storage, at, vec![place.into()], (mode, wait)).await?;
+    }
+    Ok(())
+}
+
+/// A key of an index that more than one row has, among those that a condition holds for: `Key (a, b)=(1, 2)`.
+pub async fn duplicated(
+    session: &mut SessionState,
+    state: &CatalogState,
+    table: &Table,
+    index: &Index,
+    among: &str,
+) -> Result<Option<String>, Report> {
+    // What is told of each column, and how it is asked for.
+    let parts = index.columns.iter().filter_map(|column| match &column.expression {
+        Some(expression) => Some((schema::names::in_parentheses(&expression.text), format!("({})", expression.text))),
+        None => table.column(column.attnum).map(|c| (c.name.clone(), quote_ident(&c.name))),
+    });
+    let (names, quoted): (Vec<String>, Vec<String>) = parts.unzip();
+    let schema = state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
+    let (list, schema, name) = (quoted.join(", "), quote_ident(&schema), quote_ident(&table.name));
+    let not_null = quoted.iter().filter(|_| !index.nulls_not_distinct).map(|n| format!("{n} IS NOT NULL"));
+    let predicate = index.predicate.iter().map(|predicate| format!("({})", predicate.text));
+    let conditions: Vec<String> = std::iter::once(among.to_owned()).chain(not_null).chain(predicate).collect();
+    let condition = conditions.join(" AND ");
+    let shown: Vec<String> = quoted.iter().map(|n| format!("coalesce({n}::text, 'null')")).collect();
+    let query = format!(
+        "SELECT {} FROM ONLY {schema}.{name} WHERE {condition} GROUP BY {list} HAVING count(*) > 1 ORDER BY {list} LIMIT 1",
+        shown.join(" || ', ' || ")
+    );
+    Ok(first_text(session, &query).await?.map(|values| format!("Key ({})=({values})", names.join(", "))))
+}
+
+/// ON CONFLICT cannot go by keys that may be there twice for a while: 55000.
+pub fn refuse_deferrable(target: &TargetTable, arbiter: Option<Oid>) -> Result<(), Report> {
+    let is_asked = |unique: &&UniqueConstraint| arbiter.is_none_or(|arbiter| unique.enforced_by == Enforcement::Index(arbiter));
+    match target.table.uniques.iter().filter(is_asked).any(|unique| target.table.timing_of(unique).is_some()) {
+        true => {
+            let message = "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters";
+            Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+        }
+        false => Ok(()),
+    }
+}

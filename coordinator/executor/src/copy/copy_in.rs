@@ -1,0 +1,354 @@
+//! COPY … FROM STDIN: chunks of data become rows of a table.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use catalog::objects::View;
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::sqlstate::SqlState;
+use common::types::{Scalar, SqlType};
+use functions::context::{CatalogLookup, SessionSettings};
+use query::row_expression::RowExpression;
+use schema::target_table::TargetTable;
+use schema::target_tree::Member;
+use sql::copy_syntax::CopyCondition;
+use sqlparser::ast::{CopySource, Statement};
+use types::copy::{CopyFormat, CopyReader, CopyRow};
+use types::error::ValueError;
+use types::format_settings::FormatSettings;
+use types::{binary, text_input};
+
+use crate::constraints::foreign_keys::check::finish_statement;
+use crate::copy::files;
+use crate::copy::options::{CopyShape, copy_options};
+use crate::copy::target::CopyTable;
+use crate::prepared::Prepared;
+use crate::session::SessionState;
+use crate::transaction_control::end_implicit;
+use crate::transcoder::Transcoder;
+use crate::triggers::{Event, Written, fire_for_statement, instead_of, of_table, of_view};
+use crate::write::insert::RowWriter;
+
+/// A line is shown in an error's context up to this many bytes, as in PostgreSQL.
+const SHOWN_BYTES_MAX: usize = 100;
+
+/// Where a visible column's value comes from.
+enum Source {
+    Field(usize),
+    Default(Option<RowExpression>),
+}
+
+/// A COPY that takes data.
+pub struct CopyIn {
+    /// The file of the server that has the data; otherwise the client sends them.
+    pub file: Option<PathBuf>,
+    reader: CopyReader,
+    rows: RowDecoder,
+    writer: Writer,
+    /// Foreign keys are checked at its end; it runs in a block of its own.
+    ends_block: bool,
+    /// The table, if it has triggers.
+    written: Vec<Written>,
+    has_begun: bool,
+}
+
+/// What takes the rows.
+enum Writer {
+    Table(RowWriter),
+    /// The trigger of a view, with how many it has taken.
+    View(Arc<View>, u64),
+}
+
+impl Writer {
+    async fn add(&mut self, session: &mut SessionState, visible: Vec<Datum>) -> Result<(), Report> {
+        match self {
+            Self::Table(writer) => writer.add(session, visible).await.map(|_| ()),
+            Self::View(view, count) => {
+                let taken = instead_of(session, view, Event::Insert, None, Some(visible)).await?;
+                *count += u64::from(taken.is_some());
+                Ok(())
+            }
+        }
+    }
+
+    async fn finish(self, session: &mut SessionState) -> Result<u64, Report> {
+        match self {
+            Self::Table(writer) => writer.finish(session).await,
+            Self::View(_, count) => Ok(count),
+        }
+    }
+}
+
+/// From the fields of the data to visible rows.
+struct RowDecoder {
+    name: String,
+    /// Of a table.
+    target: Option<Arc<TargetTable>>,
+    format: CopyFormat,
+    /// For each visible column.
+    sources: Vec<Source>,
+    /// For each field of the data: the name and type of its column.
+    fields: Vec<(String, SqlType)>,
+    /// Rows of which it is not true are left out.
+    condition: Option<RowExpression>,
+    /// Whether the next row has to name the columns.
+    header_is_due: bool,
+    /// What stands for NULL.
+    null: String,
+    /// For the texts in binary data.
+    transcoder: Option<Transcoder>,
+}
+
+/// Checks the statement and makes ready for the data.
+pub fn begin(session: &mut SessionState, outer: &Prepared, tree: &Statement) -> Result<CopyIn, Report> {
+    let Statement::Copy { source, target, values, .. } = tree else {
+        return Err(Report::internal("COPY FROM without its statement"));
+    };
+    let CopySource::Table { table_name, columns } = source else {
+        return Err(Report::new(SqlState::SYNTAX_ERROR, "COPY query must not be used with FROM"));
+    };
+    let file = files::named(session, target, true)?;
+    if !values.is_empty() {
+        return Err(Report::unsupported("COPY data inside of a statement's text"));
+    }
+    let table = CopyTable::find(session, table_name, columns, true)?;
+    let settings = session.expression_settings();
+    let reader = settings.for_definition();
+    let view = session.view();
+    let lookup: Arc<dyn CatalogLookup> = session.catalog_lookup(&view);
+    let mut sources = Vec::with_capacity(table.relation.columns.len());
+    for (visible, column) in table.relation.columns.iter().enumerate() {
+        sources.push(match (table.columns.iter().position(|at| *at == visible), &column.default) {
+            (Some(field), _) => Source::Field(field),
+            (None, None) => Source::Default(None),
+            (None, Some(text)) => {
+                let bound = sql::bind_expression(text, &[], column.ty, &reader).map_err(|e| e.report())?;
+                Source::Default(Some(RowExpression::compile_here(&bound.expr, &[], &[], column.ty, &settings, Arc::clone(&lookup))?))
+            }
+        });
+    }
+    let fields: Vec<(String, SqlType)> =
+        table.columns.iter().map(|at| (table.relation.columns[*at].name.clone(), table.relation.columns[*at].ty)).collect();
+    let names: Vec<&str> = fields.iter().map(|(name, _)| name.as_str()).collect();
+    let all_columns: Vec<&str> = table.relation.columns.iter().map(|column| column.name.as_str()).collect();
+    let client_encoding = session.settings.client_encoding();
+    let shape = CopyShape { relation: &table.relation.name, columns: &names, all_columns: &all_columns, is_from: true, client_encoding };
+    let clauses = outer.statement.copy.as_deref().cloned().unwrap_or_default();
+    let mut options = copy_options(&clauses.options, &shape)?;
+    let condition = clauses.condition.map(|wanted| condition(&wanted, &table, &settings, lookup)).transpose()?;
+    let format = options.format;
+    // A header that is looked at comes as a row.
+    let (header_is_due, null) = (options.header_must_match, options.null.clone());
+    options.header &= !header_is_due;
+    let reader = CopyReader::new(options, fields.len());
+    session.statement.row_events.clear();
+    session.statement.found_keys.clear();
+    let (target, writer, written, has_consequences) = match view.state().view(table.relation.oid) {
+        Some(view) => (None, Writer::View(Arc::clone(&view), 0), of_view(session, &view, Event::Insert), true),
+        None => {
+            let targets = view.target_tree(table.relation.oid, &[], &settings)?;
+            let target = Arc::clone(targets.root());
+            let written = of_table(&target, Event::Insert);
+            let has_consequences = has_more(&targets.members()[0]) || (targets.is_divided() && targets.members().iter().any(has_more));
+            (Some(target), Writer::Table(RowWriter::new(targets)), written, has_consequences)
+        }
+    };
+    let transcoder = Transcoder::of(session);
+    let rows =
+        RowDecoder { name: table.relation.name.clone(), target, format, sources, fields, condition, header_is_due, null, transcoder };
+    let ends_block = has_consequences && session.open_block(true);
+    Ok(CopyIn { file, reader, rows, writer, ends_block, written, has_begun: false })
+}
+
+/// Whether more than writing is to be done for rows of a table.
+fn has_more(member: &Member) -> bool {
+    member.target.foreign_keys.is_some() || member.target.is_watched || !member.target.table.triggers.is_empty()
+}
+
+/// The condition of WHERE over visible rows.
+fn condition(
+    wanted: &CopyCondition,
+    table: &CopyTable,
+    settings: &SessionSettings,
+    lookup: Arc<dyn CatalogLookup>,
+) -> Result<RowExpression, Report> {
+    let columns: Vec<_> = table.relation.columns.iter().map(|column| (column.name.clone(), column.ty, column.collation)).collect();
+    let types: Vec<SqlType> = columns.iter().map(|(_, ty, _)| *ty).collect();
+    let bound = sql::bind_copy_condition(&wanted.text, &columns, settings).map_err(|error| {
+        let report = error.report();
+        Report { position: report.position.map(|at| at + wanted.position - 1), ..report }
+    })?;
+    RowExpression::compile_here(&bound.expr, &[("t", &types)], &[], Scalar::Bool.into(), settings, lookup)
+}
+
+impl CopyIn {
+    /// The format of the data.
+    pub fn format(&self) -> CopyFormat {
+        self.rows.format
+    }
+
+    /// Columns in the data.
+    pub fn columns(&self) -> usize {
+        self.rows.fields.len()
+    }
+
+    /// Takes the next piece of the data.
+    pub async fn push(&mut self, session: &mut SessionState, chunk: &[u8]) -> Result<(), Report> {
+        self.reader.push(chunk);
+        self.take_rows(session, false).await
+    }
+
+    /// The end of the data: answers how many rows there were.
+    pub async fn finish(mut self, session: &mut SessionState) -> Result<u64, Report> {
+        self.take_rows(session, true).await?;
+        let count = self.writer.finish(session).await?;
+        finish_statement(session).await?;
+        fire_for_statement(session, &self.written, false).await?;
+        if self.ends_block {
+            Box::pin(end_implicit(session, true)).await?;
+        }
+        Ok(count)
+    }
+
+    async fn take_rows(&mut self, session: &mut SessionState, at_end: bool) -> Result<(), Report> {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            fire_for_statement(session, &self.written, true).await?;
+        }
+        let names = session.object_names(&self.rows.fields.iter().map(|(_, ty)| *ty).collect::<Vec<_>>());
+        loop {
+            let line = self.reader.line() + 1;
+            let row = if at_end { self.reader.finish() } else { self.reader.next_row() };
+            let row = match row {
+                Ok(Some(row)) => row,
+                Ok(None) => return Ok(()),
+                Err(error) => {
+                    let failed = self.reader.failed_line();
+                    let shown = (!failed.is_empty()).then(|| context_of_line(failed, self.rows.format));
+                    return Err(self.rows.with_line(error.report(), line, shown));
+                }
+            };
+            let visible = match types::object_names::with(names.clone(), || self.rows.take(&row, &session.input_format())) {
+                Ok(None) => continue,
+                Ok(Some(visible)) => visible,
+                Err(fault) => {
+                    let (report, field) = *fault;
+                    let format = self.rows.format;
+                    let context = match field {
+                        Some(field) => context_of_field(self.rows.fields[field].0.as_str(), row.bytes(field), format),
+                        None => context_of_line(row.line(), format),
+                    };
+                    return Err(self.rows.with_line(report, self.reader.line(), Some(context)));
+                }
+            };
+            if let Err(report) = self.writer.add(session, visible).await {
+                let shown = context_of_line(row.line(), self.rows.format);
+                return Err(self.rows.with_line(report, self.reader.line(), Some(shown)));
+            }
+        }
+    }
+}
+
+fn context_of_field(column: &str, bytes: Option<&[u8]>, format: CopyFormat) -> String {
+    match (bytes, format) {
+        (Some(bytes), CopyFormat::Text | CopyFormat::Csv) => format!(", column {column}: \"{}\"", shown(bytes)),
+        (None, CopyFormat::Text | CopyFormat::Csv) => format!(", column {column}: null input"),
+        (_, CopyFormat::Binary) => format!(", column {column}"),
+    }
+}
+
+fn context_of_line(line: &[u8], format: CopyFormat) -> String {
+    if format == CopyFormat::Binary { String::new() } else { format!(": \"{}\"", shown(line)) }
+}
+
+fn shown(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(bytes);
+    match text.char_indices().nth(SHOWN_BYTES_MAX) {
+        Some((cut, _)) => format!("{}...", &text[..cut]),
+        None => text.into_owned(),
+    }
+}
+
+/// What is wrong with a row, and the field that is at fault.
+type Fault = Box<(Report, Option<usize>)>;
+
+impl RowDecoder {
+    fn with_line(&self, mut report: Report, line: u64, rest: Option<String>) -> Report {
+        if report.context.is_none() {
+            report.context = Some(format!("COPY {}, line {line}{}", self.name, rest.unwrap_or_default()));
+        }
+        report
+    }
+
+    /// The visible row of a row of the data, unless it is a header or one that is not wanted.
+    fn take(&mut self, row: &CopyRow<'_>, settings: &FormatSettings) -> Result<Option<Vec<Datum>>, Fault> {
+        if std::mem::take(&mut self.header_is_due) {
+            return self.check_header(row).map(|()| None).map_err(|report| Fault::new((report, None)));
+        }
+        let visible = self.visible(row, settings)?;
+        let is_wanted = match &self.condition {
+            Some(condition) => condition.evaluate(&[&visible], &[]).map_err(|report| Fault::new((report, None)))? == Datum::Bool(true),
+            None => true,
+        };
+        Ok(is_wanted.then_some(visible))
+    }
+
+    /// The names that a header must have.
+    fn check_header(&self, row: &CopyRow<'_>) -> Result<(), Report> {
+        let bad = |message: String| Err(Report::new(SqlState::BAD_COPY_FILE_FORMAT, message));
+        if row.len() != self.fields.len() {
+            return bad(format!("wrong number of fields in header line: got {}, expected {}", row.len(), self.fields.len()));
+        }
+        for (at, (name, _)) in self.fields.iter().enumerate() {
+            let got = match row.bytes(at) {
+                Some(bytes) if bytes == name.as_bytes() => continue,
+                Some(bytes) => format!("\"{}\"", shown(bytes)),
+                None => format!("null value (\"{}\")", self.null),
+            };
+            return bad(format!("column name mismatch in header line field {}: got {got}, expected \"{name}\"", at + 1));
+        }
+        Ok(())
+    }
+
+    /// The visible row of a row of the data; with an error the field that is at fault.
+    fn visible(&self, row: &CopyRow<'_>, settings: &FormatSettings) -> Result<Vec<Datum>, Fault> {
+        let bad = |message: String| Fault::new((Report::new(SqlState::BAD_COPY_FILE_FORMAT, message), None));
+        if self.format == CopyFormat::Binary && row.len() != self.fields.len() {
+            return Err(bad(format!("row field count is {}, expected {}", row.len(), self.fields.len())));
+        }
+        if row.len() > self.fields.len() {
+            return Err(bad("extra data after last expected column".to_owned()));
+        }
+        if let Some((name, _)) = self.fields.get(row.len()) {
+            return Err(bad(format!("missing data for column \"{name}\"")));
+        }
+        let mut visible = Vec::with_capacity(self.sources.len());
+        for (at, source) in self.sources.iter().enumerate() {
+            visible.push(match source {
+                Source::Field(field) => {
+                    let value = self.value(row, *field, settings).map_err(|error| error.report());
+                    let checked = value.and_then(|value| match &self.target {
+                        Some(target) => target.check_domain(at, &value).map(|()| value),
+                        None => Ok(value),
+                    });
+                    checked.map_err(|report| Fault::new((report, Some(*field))))?
+                }
+                Source::Default(None) => Datum::Null,
+                Source::Default(Some(default)) => default.evaluate(&[], &[]).map_err(|report| Fault::new((report, None)))?,
+            });
+        }
+        Ok(visible)
+    }
+
+    #[inline]
+    fn value(&self, row: &CopyRow<'_>, field: usize, settings: &FormatSettings) -> Result<Datum, ValueError> {
+        let ty = self.fields[field].1;
+        if self.format == CopyFormat::Binary {
+            return row.bytes(field).map_or(Ok(Datum::Null), |bytes| match &self.transcoder {
+                Some(transcoder) => binary::parse(&transcoder.decode(bytes, ty, true)?, ty),
+                None => binary::parse(bytes, ty),
+            });
+        }
+        row.text(field)?.map_or(Ok(Datum::Null), |text| text_input::parse(text, ty, settings))
+    }
+}

@@ -1,0 +1,116 @@
+//! COPY … TO STDOUT: the rows of a table or a query as data.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use arrow::array::{RecordBatch, RecordBatchOptions};
+use arrow::datatypes::{Field, Schema};
+use common::columns::array_from;
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::sqlstate::SqlState;
+use schema::privileges;
+use sql::bound::{BoundStatement, OutputColumn};
+use sql::parse::parse_statements;
+use sqlparser::ast::{CopySource, Statement};
+use types::copy::CopyOptions;
+use types::quoting::quote_ident;
+
+use crate::copy::files;
+use crate::copy::options::{CopyShape, copy_options};
+use crate::copy::target::CopyTable;
+use crate::execute::execute_inside;
+use crate::prepared::Prepared;
+use crate::read::select;
+use crate::result::{ResultStream, Rows, StatementResult};
+use crate::session::SessionState;
+
+/// A COPY that gives data.
+pub struct CopyOut {
+    /// The file of the server that takes the data; otherwise the client does.
+    pub file: Option<PathBuf>,
+    pub options: CopyOptions,
+    pub columns: Arc<[OutputColumn]>,
+    pub rows: ResultStream,
+}
+
+/// Checks the statement and starts the query.
+pub async fn begin(session: &mut SessionState, outer: &Prepared, tree: &Statement) -> Result<CopyOut, Report> {
+    let Statement::Copy { source, target, .. } = tree else {
+        return Err(Report::internal("COPY TO without its statement"));
+    };
+    let clauses = outer.statement.copy.as_deref().cloned().unwrap_or_default();
+    if let Some(condition) = &clauses.condition {
+        return Err(Report::new(SqlState::SYNTAX_ERROR, "WHERE clause not allowed with COPY TO").at(condition.clause_position));
+    }
+    let file = files::named(session, target, false)?;
+    let mut relation = None;
+    let statement = match source {
+        CopySource::Query(query) => outer.statement.with_statement(Statement::Query(query.clone())),
+        CopySource::Table { table_name, columns } => {
+            let table = CopyTable::find(session, table_name, columns, false)?;
+            // Where rows may be left out it is a query of this table alone, which has none.
+            let role = session.role();
+            let is_secured =
+                privileges::row_security(&session.state(), role, table.relation.oid, None, session.settings.has_row_security())?;
+            if table.relation.is_divided && is_secured.is_none() {
+                let message = format!("cannot copy from partitioned table \"{}\"", table.relation.name);
+                return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint("Try the COPY (SELECT ...) TO variant."));
+            }
+            let names: Vec<String> = table.columns.iter().map(|at| quote_ident(&table.relation.columns[*at].name)).collect();
+            let text = format!(
+                "SELECT {} FROM ONLY {}.{}",
+                names.join(", "),
+                quote_ident(&table.relation.schema),
+                quote_ident(&table.relation.name)
+            );
+            relation = Some(table.relation);
+            let parsed = parse_statements(&text)?.pop();
+            parsed.ok_or_else(|| Report::internal("the query of a COPY is empty"))?
+        }
+    };
+    let prepared = session.prepare(&statement, Vec::new())?;
+    if let Some(denied) = &prepared.denied {
+        return Err(Report::clone(denied));
+    }
+    if !prepared.returns_rows() {
+        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "COPY query must have a RETURNING clause"));
+    }
+    let names: Vec<&str> = prepared.columns().iter().map(|c| c.name.as_str()).collect();
+    let all_columns: Vec<&str> = relation.iter().flat_map(|relation| &relation.columns).map(|column| column.name.as_str()).collect();
+    let relation = relation.as_deref().map_or("", |relation| &relation.name);
+    let shape = CopyShape {
+        relation,
+        columns: &names,
+        all_columns: &all_columns,
+        is_from: false,
+        client_encoding: session.settings.client_encoding(),
+    };
+    let options = copy_options(&clauses.options, &shape)?;
+    let result = match &prepared.bound.statement {
+        BoundStatement::Query { query: bound, .. } => select::execute(session, &prepared, bound, &[]).await?,
+        _ => execute_inside(session, &prepared).await?,
+    };
+    match result {
+        StatementResult::Rows { columns, rows: Rows::Batches(rows), .. } => Ok(CopyOut { file, options, columns, rows }),
+        StatementResult::Rows { columns, rows: Rows::Values(rows), .. } => {
+            let rows = Box::pin(futures::stream::iter([batch(&columns, &rows)]));
+            Ok(CopyOut { file, options, columns, rows })
+        }
+        _ => Err(Report::internal("the query of a COPY gave no rows")),
+    }
+}
+
+/// The rows that a change has returned.
+fn batch(columns: &[OutputColumn], rows: &[Vec<Datum>]) -> Result<RecordBatch, Report> {
+    let mut fields = Vec::with_capacity(columns.len());
+    let mut arrays = Vec::with_capacity(columns.len());
+    for (at, column) in columns.iter().enumerate() {
+        let array = array_from(column.ty, rows.iter().map(|row| &row[at])).map_err(|error| error.report())?;
+        fields.push(Field::new(&column.name, array.data_type().clone(), true));
+        arrays.push(array);
+    }
+    let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
+    let batch = RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), arrays, &options);
+    batch.map_err(|error| Report::internal(format!("the rows of a COPY are no batch: {error}")))
+}

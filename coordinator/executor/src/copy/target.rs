@@ -1,0 +1,75 @@
+//! The table that a COPY names, and the columns that it copies.
+
+use std::sync::Arc;
+
+use common::error::{Report, SqlError};
+use common::sqlstate::SqlState;
+use schema::privileges;
+use sql::accesses::{AccessKind, Accesses};
+use sql::schema::{ColumnInfo, Generated, RelationInfo, RelationKind};
+use sqlparser::ast::{Ident, ObjectName};
+
+use crate::session::SessionState;
+
+/// A table, or a view whose trigger takes new rows, and some of its visible columns, by their places.
+pub(crate) struct CopyTable {
+    pub relation: Arc<RelationInfo>,
+    pub columns: Vec<usize>,
+}
+
+impl CopyTable {
+    /// Finds a table by name; without a list all of its columns are meant that are not generated.
+    pub(crate) fn find(session: &SessionState, name: &ObjectName, columns: &[Ident], is_from: bool) -> Result<Self, Report> {
+        let view = session.view();
+        let relation = sql::find_relation(name, view.as_ref(), &session.expression_settings()).map_err(|e| e.report())?;
+        let has_trigger = is_from && relation.view.as_ref().is_some_and(|view| view.instead.insert);
+        if relation.kind != RelationKind::Table && !has_trigger {
+            let (direction, hint) = match is_from {
+                true => ("to", "To enable copying to a view, provide an INSTEAD OF INSERT trigger."),
+                false => ("from", "Try the COPY (SELECT ...) TO variant."),
+            };
+            let message = format!("cannot copy {direction} view \"{}\"", relation.name);
+            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint(hint));
+        }
+        if columns.is_empty() {
+            let all = (0..relation.columns.len()).filter(|at| !is_generated(&relation.columns[*at])).collect();
+            return Self { relation, columns: all }.allowed(session, is_from);
+        }
+        let mut places = Vec::with_capacity(columns.len());
+        for ident in columns {
+            let column = sql::ident_name(ident);
+            let at = relation.columns.iter().position(|c| c.name == column).ok_or_else(|| {
+                let message = format!("column \"{column}\" of relation \"{}\" does not exist", relation.name);
+                Report::new(SqlState::UNDEFINED_COLUMN, message)
+            })?;
+            if is_generated(&relation.columns[at]) {
+                let message = format!("column \"{column}\" is a generated column");
+                let report = Report::new(SqlState::INVALID_COLUMN_REFERENCE, message);
+                return Err(report.with_detail("Generated columns cannot be used in COPY."));
+            }
+            if places.contains(&at) {
+                return Err(Report::new(SqlState::DUPLICATE_COLUMN, format!("column \"{column}\" specified more than once")));
+            }
+            places.push(at);
+        }
+        Self { relation, columns: places }.allowed(session, is_from)
+    }
+
+    /// The same, if the current role may copy it.
+    fn allowed(self, session: &SessionState, is_from: bool) -> Result<Self, Report> {
+        let kind = if is_from { AccessKind::Insert } else { AccessKind::Select };
+        let mut accesses = Accesses::default();
+        accesses.of(self.relation.oid, None, kind).columns.extend(self.columns.iter().map(|at| self.relation.columns[*at].attnum));
+        let state = session.state();
+        if is_from && privileges::row_security(&state, session.role(), self.relation.oid, None, true)?.is_some() {
+            let report = Report::new(SqlState::FEATURE_NOT_SUPPORTED, "COPY FROM not supported with row-level security");
+            return Err(report.with_hint("Use INSERT statements instead."));
+        }
+        privileges::refusal(&session.state(), session.role(), &accesses).map_or(Ok(self), Err)
+    }
+}
+
+/// Whether the column's values come from the row's others.
+fn is_generated(column: &ColumnInfo) -> bool {
+    column.generated == Some(Generated::Stored)
+}

@@ -1,0 +1,251 @@
+//! DECLARE, FETCH, MOVE and CLOSE.
+
+use std::sync::Arc;
+
+use arrow::record_batch::RecordBatch;
+use common::datum::Datum;
+use common::error::Report;
+use common::sqlstate::SqlState;
+use sql::bound::{BoundCursor, BoundDeclare, BoundStatement};
+use sql::cursor_syntax::Movement;
+
+use crate::cursors::{Cursor, CursorParts, KEY_COLUMNS, Scroll, ScrollRows, missing};
+use crate::execute::execute_by_plan;
+use crate::prepared::{Prepared, result_columns};
+use crate::result::{ResultStream, Rows, RowsTag, StatementResult};
+use crate::session::SessionState;
+
+/// The cursor that a statement goes through or ends; `None` for other statements.
+pub fn named(prepared: &Prepared) -> Option<&str> {
+    let BoundStatement::Cursor(cursor) = &prepared.bound.statement else { return None };
+    match cursor.as_ref() {
+        BoundCursor::Fetch { name, .. } | BoundCursor::Close(Some(name)) => Some(name),
+        BoundCursor::Declare(_) | BoundCursor::Close(None) => None,
+    }
+}
+
+/// The cursor that a statement makes.
+pub fn declared(prepared: &Prepared) -> Option<&BoundDeclare> {
+    let BoundStatement::Cursor(cursor) = &prepared.bound.statement else { return None };
+    if let BoundCursor::Declare(declare) = cursor.as_ref() { Some(declare) } else { None }
+}
+
+/// The cursor whose rows a statement shows.
+pub fn fetched(session: &SessionState, prepared: &Prepared) -> Option<Arc<Cursor>> {
+    let BoundStatement::Cursor(cursor) = &prepared.bound.statement else { return None };
+    match cursor.as_ref() {
+        BoundCursor::Fetch { name, is_move: false, .. } => session.cursors.get(name),
+        _ => None,
+    }
+}
+
+/// Before anything is done for a DECLARE: 25P01 outside of a block, unless the cursor outlives it.
+pub fn check(session: &SessionState, prepared: &Prepared) -> Result<(), Report> {
+    match declared(prepared) {
+        Some(declare) if !declare.hold && !session.transaction.is_begun() => {
+            Err(Report::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, "DECLARE CURSOR can only be used in transaction blocks"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Runs one.
+pub async fn execute(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    statement: &BoundCursor,
+    parameters: &[Datum],
+) -> Result<StatementResult, Report> {
+    match statement {
+        BoundCursor::Declare(declare) => self::declare(session, prepared, declare, parameters).await,
+        BoundCursor::Fetch { name, movement, is_move } => fetch(session, name, *movement, *is_move).await,
+        BoundCursor::Close(None) => {
+            session.cursors.close_all();
+            Ok(StatementResult::Command("CLOSE CURSOR ALL".into()))
+        }
+        BoundCursor::Close(Some(name)) => match session.cursors.close(name) {
+            true => Ok(StatementResult::Command("CLOSE CURSOR".into())),
+            false => Err(missing(name)),
+        },
+    }
+}
+
+async fn declare(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    declare: &BoundDeclare,
+    parameters: &[Datum],
+) -> Result<StatementResult, Report> {
+    if session.cursors.get(&declare.name).is_some() {
+        return Err(crate::cursors::duplicate(&declare.name));
+    }
+    if declare.hold {
+        session.settings.roles().refuse_restricted("create a cursor WITH HOLD")?;
+    }
+    let rows = rows_of(session, prepared, &declare.statement, parameters).await?;
+    let mut columns = result_columns(&declare.statement);
+    columns.truncate(columns.len() - KEY_COLUMNS * declare.keys.len());
+    let scroll = match declare.scroll {
+        Some(true) => Scroll::Always,
+        Some(false) => Scroll::Never,
+        None => Scroll::WhileKept,
+    };
+    let mut rows = ScrollRows::new(rows, scroll, 0);
+    let in_block = session.transaction.is_begun();
+    if !in_block {
+        rows.read_all().await?;
+    }
+    let parts = CursorParts {
+        name: declare.name.clone(),
+        statement: prepared.statement.source().into(),
+        columns: columns.into(),
+        keys: declare.keys.clone(),
+        is_binary: declare.binary,
+        formats: vec![i16::from(declare.binary)],
+        is_holdable: declare.hold,
+        created_micros: session.coordinator.clock.unix_micros(),
+        rows,
+    };
+    session.cursors.open(parts, session.transaction.savepoints())?;
+    if !in_block {
+        session.cursors.end_block(true);
+    }
+    Ok(StatementResult::Command("DECLARE CURSOR".into()))
+}
+
+/// The rows of a query, by its plan.
+pub async fn rows_of(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    statement: &BoundStatement,
+    parameters: &[Datum],
+) -> Result<ResultStream, Report> {
+    let query = Arc::new(prepared.with_statement(statement.clone()));
+    match execute_by_plan(session, &query, &query.bound.statement, parameters).await? {
+        StatementResult::Rows { rows: Rows::Batches(rows), .. } => Ok(rows),
+        _ => Err(Report::internal("the query of a cursor gave no batches")),
+    }
+}
+
+async fn fetch(session: &SessionState, name: &str, movement: Movement, is_move: bool) -> Result<StatementResult, Report> {
+    let cursor = session.cursors.get(name).ok_or_else(|| missing(name))?;
+    let columns = Arc::clone(&cursor.columns);
+    cursor.check()?;
+    let mut walk = start(&cursor, movement, is_move).await.inspect_err(|_| cursor.fail())?;
+    if !is_move {
+        let rows = Rows::Batches(rows_on(cursor, walk));
+        return Ok(StatementResult::Rows { columns, rows, tag: RowsTag::Verb("FETCH") });
+    }
+    let mut moved = 0;
+    while let Some(batch) = step(&cursor, &mut walk).await? {
+        moved += batch.num_rows();
+    }
+    Ok(StatementResult::Command(format!("MOVE {moved}")))
+}
+
+/// The rows that a cursor shows on its way, as they are taken.
+pub fn rows_on(cursor: Arc<Cursor>, walk: Walk) -> ResultStream {
+    Box::pin(futures::stream::try_unfold((cursor, walk), |(cursor, mut walk)| async move {
+        let Some(batch) = step(&cursor, &mut walk).await? else { return Ok(None) };
+        let shown: Vec<usize> = (0..cursor.columns.len()).collect();
+        let batch = batch.project(&shown).map_err(|e| Report::internal(e.to_string()))?;
+        Ok(Some((batch, (cursor, walk))))
+    }))
+}
+
+/// What is left of a way.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Walk {
+    is_forward: bool,
+    rows: u64,
+}
+
+impl Walk {
+    /// So many rows on.
+    pub const fn forward(rows: u64) -> Self {
+        Self { is_forward: true, rows }
+    }
+
+    const fn backward(rows: u64) -> Self {
+        Self { is_forward: false, rows }
+    }
+}
+
+/// Goes to where the rows of a movement begin.
+async fn start(cursor: &Cursor, movement: Movement, is_move: bool) -> Result<Walk, Report> {
+    let mut rows = cursor.rows.lock().await;
+    let at = rows.at();
+    let walk = match movement {
+        Movement::Forward(0) | Movement::Backward(0) | Movement::Relative(0) => {
+            let is_on_row = rows.current().await?.is_some();
+            // MOVE 0 tells whether there is a row.
+            if is_on_row && !is_move {
+                rows.check_backward()?;
+            }
+            if is_on_row {
+                rows.step_back();
+            }
+            return Ok(Walk::forward(u64::from(is_on_row)));
+        }
+        Movement::Forward(count) | Movement::Backward(count) => {
+            let is_forward = (count > 0) == matches!(movement, Movement::Forward(_));
+            if !is_forward {
+                rows.check_backward()?;
+            }
+            return Ok(Walk { is_forward, rows: count.unsigned_abs() });
+        }
+        Movement::Absolute(0) => {
+            rows.go_to(0).await?;
+            Walk::forward(0)
+        }
+        Movement::Absolute(row) if row > 0 => {
+            rows.go_to(row.unsigned_abs() - 1).await?;
+            Walk::forward(1)
+        }
+        Movement::Absolute(row) => {
+            rows.check_backward()?;
+            let behind = rows.count().await? + 1;
+            back_to(&mut rows, behind, row.unsigned_abs()).await?
+        }
+        Movement::Relative(rows_on) if rows_on > 0 => {
+            rows.go_to(at.saturating_add(rows_on.unsigned_abs() - 1)).await?;
+            Walk::forward(1)
+        }
+        Movement::Relative(rows_back) => {
+            rows.check_backward()?;
+            back_to(&mut rows, at, rows_back.unsigned_abs()).await?
+        }
+    };
+    cursor.set_current(None);
+    Ok(walk)
+}
+
+/// To the row that stands so many before another one.
+async fn back_to(rows: &mut ScrollRows, from: u64, back: u64) -> Result<Walk, Report> {
+    match from.checked_sub(back).filter(|row| *row > 0) {
+        Some(row) => {
+            rows.go_to(row + 1).await?;
+            Ok(Walk::backward(1))
+        }
+        None => {
+            rows.go_to(0).await?;
+            Ok(Walk::backward(0))
+        }
+    }
+}
+
+/// The next rows of a way; `None` at its end.
+async fn step(cursor: &Cursor, walk: &mut Walk) -> Result<Option<RecordBatch>, Report> {
+    if walk.rows == 0 {
+        return Ok(None);
+    }
+    let mut rows = cursor.rows.lock().await;
+    let batch = if walk.is_forward { rows.forward(walk.rows).await } else { rows.backward(walk.rows).await };
+    let batch = batch.inspect_err(|_| cursor.fail())?;
+    cursor.set_current(batch.clone().map(|batch| {
+        let last = batch.num_rows() - 1;
+        (batch, last)
+    }));
+    walk.rows = batch.as_ref().map_or(0, |batch| walk.rows.saturating_sub(batch.num_rows() as u64));
+    Ok(batch)
+}

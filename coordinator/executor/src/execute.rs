@@ -1,0 +1,181 @@
+//! Executing bound statements: one file for each kind.
+
+use std::sync::Arc;
+
+use common::datum::Datum;
+use common::error::Report;
+use common::sqlstate::SqlState;
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use sql::bound::BoundStatement;
+
+use crate::constraints::foreign_keys;
+use crate::locks::for_update;
+use crate::prepared::Prepared;
+use crate::read::select;
+use crate::redaction::redact;
+use crate::result::{Rows, StatementResult};
+use crate::session::SessionState;
+use crate::session::definer::prepare_again;
+use crate::triggers;
+use crate::write::{insert, instead_of, modifying_ctes, update_delete};
+
+/// How often a statement by itself is planned again after a worker said that its partition map is stale.
+pub(crate) const STALE_ATTEMPTS: u32 = 20;
+/// Before the next attempt.
+pub(crate) const STALE_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
+
+/// Runs a statement. One whose plan met a stale partition map, which no worker carried out, runs again with a newer one.
+pub async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>, parameters: Vec<Datum>) -> Result<StatementResult, Report> {
+    if let Some(denied) = &prepared.denied {
+        return Err(Report::clone(denied));
+    }
+    if prepared.has_consequences {
+        return foreign_keys::execute(session, prepared, parameters).await.map_err(|error| redact(session, prepared, error));
+    }
+    let mut current = Arc::clone(prepared);
+    let before = session.transaction.mark();
+    for _ in 0..STALE_ATTEMPTS {
+        let done = match execute_once(session, &current, &parameters).await {
+            Ok(result) => begun(result).await,
+            Err(error) => Err(error),
+        };
+        match done {
+            Err(error) if is_stale(&error) => {
+                tokio::time::sleep(STALE_PAUSE).await;
+                // One worker may have carried out its part where another refused.
+                session.transaction.undo(before).await?;
+                current = prepare_again(session, &current)?;
+                if current.has_consequences {
+                    return foreign_keys::execute(session, &current, parameters).await;
+                }
+            }
+            other => return other.map_err(|error| redact(session, &current, error)),
+        }
+    }
+    execute_once(session, &current, &parameters).await
+}
+
+/// Waits for the first batch of a query: a stale partition map is met before it.
+async fn begun(result: StatementResult) -> Result<StatementResult, Report> {
+    let StatementResult::Rows { columns, rows: Rows::Batches(mut batches), tag } = result else { return Ok(result) };
+    let first = batches.next().await.transpose()?;
+    let rows = Rows::Batches(futures::stream::iter(first.map(Ok)).chain(batches).boxed());
+    Ok(StatementResult::Rows { columns, rows, tag })
+}
+
+/// Runs a statement without parameters inside of another one.
+pub fn execute_inside<'a>(session: &'a mut SessionState, prepared: &'a Arc<Prepared>) -> BoxFuture<'a, Result<StatementResult, Report>> {
+    Box::pin(execute(session, prepared, Vec::new()))
+}
+
+/// Runs a statement in an open block, and what its foreign keys demand; again when something of it met a stale partition map.
+pub async fn execute_checked(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    parameters: Vec<Datum>,
+) -> Result<StatementResult, Report> {
+    let mut current = Arc::clone(prepared);
+    let (before, deferred) = (session.transaction.mark(), session.transaction.deferred_mark());
+    for attempt in 1.. {
+        session.statement.row_events.clear();
+        session.statement.found_keys.clear();
+        match execute_with_consequences(session, &current, &parameters).await {
+            Err(error) if is_stale(&error) && attempt < STALE_ATTEMPTS => {
+                tokio::time::sleep(STALE_PAUSE).await;
+                session.transaction.undo(before).await?;
+                session.transaction.forget_deferred(&deferred);
+                current = prepare_again(session, &current)?;
+            }
+            other => return other,
+        }
+    }
+    Err(Report::internal("a statement was given up"))
+}
+
+/// Runs a statement, its triggers, and what its foreign keys demand.
+async fn execute_with_consequences(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    parameters: &[Datum],
+) -> Result<StatementResult, Report> {
+    let written = triggers::before_statement(session, &prepared.bound.statement).await?;
+    let result = execute_once(session, prepared, parameters).await?;
+    foreign_keys::check::finish_statement(session).await?;
+    triggers::after_statement(session, &written).await?;
+    Ok(result)
+}
+
+/// Whether a worker has refused a part of the statement because it knows a newer partition map.
+pub(crate) fn is_stale(error: &Report) -> bool {
+    error.retryable && error.sqlstate == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
+}
+
+async fn execute_once(session: &mut SessionState, prepared: &Arc<Prepared>, parameters: &[Datum]) -> Result<StatementResult, Report> {
+    crate::cursors::statements::check(session, prepared)?;
+    if !prepared.bound.locking.is_empty() {
+        return for_update::execute(session, prepared, parameters).await;
+    }
+    execute_bound(session, prepared, parameters).await
+}
+
+/// Runs a statement whose locking queries have run.
+pub(crate) async fn execute_bound(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    parameters: &[Datum],
+) -> Result<StatementResult, Report> {
+    if let Some(point) = &prepared.point
+        && let Some(result) = point.execute(session, prepared, parameters).await?
+    {
+        return Ok(result);
+    }
+    if let Some(range) = prepared.range.as_ref().filter(|_| !session.wants_batches)
+        && let Some(result) = Box::pin(range.execute(session, prepared, parameters)).await?
+    {
+        return Ok(result);
+    }
+    execute_by_plan(session, prepared, &prepared.bound.statement, parameters).await
+}
+
+fn is_divided(prepared: &Prepared, table: common::ids::Oid) -> bool {
+    prepared.view.state().table(table).is_some_and(|table| table.is_divided())
+}
+
+/// Runs a statement the general way.
+pub(crate) async fn execute_by_plan(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    statement: &BoundStatement,
+    parameters: &[Datum],
+) -> Result<StatementResult, Report> {
+    if let Some((view, change)) = instead_of::of(prepared, statement) {
+        return Box::pin(change.run(session, prepared, &view, parameters)).await;
+    }
+    match statement {
+        BoundStatement::Query { query: bound, .. } => select::execute(session, prepared, bound, parameters).await,
+        // The rows of several tables collide.
+        BoundStatement::Insert(bound) if bound.on_conflict.is_some() && is_divided(prepared, bound.target) => {
+            Box::pin(modifying_ctes::execute(session, prepared, &[], statement, parameters)).await
+        }
+        BoundStatement::Insert(bound) => Box::pin(insert::execute(session, prepared, bound, parameters)).await,
+        BoundStatement::Update(bound) => update_delete::update(session, prepared, bound, parameters).await,
+        BoundStatement::Delete(bound) => update_delete::delete(session, prepared, bound, parameters).await,
+        BoundStatement::Merge(_) => Box::pin(modifying_ctes::execute(session, prepared, &[], statement, parameters)).await,
+        BoundStatement::Parts(bound) => Box::pin(modifying_ctes::execute(session, prepared, &bound.parts, &bound.main, parameters)).await,
+        BoundStatement::Explain { analyze, statement, format, .. } => {
+            Box::pin(crate::explain::execute(session, prepared, (*analyze, *format), statement, parameters)).await
+        }
+        BoundStatement::Cursor(bound) => Box::pin(crate::cursors::statements::execute(session, prepared, bound, parameters)).await,
+        BoundStatement::Maintenance(_)
+        | BoundStatement::Object(_)
+        | BoundStatement::Routine(_)
+        | BoundStatement::Call(_)
+        | BoundStatement::Database(_)
+        | BoundStatement::TwoPhase(_)
+        | BoundStatement::Utility(_) => {
+            Arc::clone(&session.hosts.statements).execute_utility(session, prepared, statement, parameters).await
+        }
+        BoundStatement::Empty => Ok(StatementResult::Empty),
+    }
+}

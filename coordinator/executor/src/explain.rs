@@ -1,0 +1,212 @@
+//! EXPLAIN and EXPLAIN ANALYZE.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::datum::Datum;
+use common::error::Report;
+use datafusion::logical_expr::LogicalPlan;
+use futures::StreamExt;
+use query::access::{Route, RouteKind};
+use query::explain::{lines, route_text};
+use sql::accesses::Accesses;
+use sql::bound::{BoundParts, BoundStatement, ExplainFormat, OutputColumn};
+use sqlparser::ast::Statement;
+
+use crate::point::PointPlan;
+use crate::prepared::Prepared;
+use crate::read::local_rows::Given;
+use crate::read::select::statement_context;
+use crate::result::{Rows, RowsTag, StatementResult};
+use crate::session::SessionState;
+use crate::session::prepared_statements::prepared_with_values;
+
+mod formats;
+
+/// The column of the result.
+pub fn columns(format: ExplainFormat) -> Vec<OutputColumn> {
+    vec![OutputColumn { name: "QUERY PLAN".into(), ty: formats::column_type(format).into(), origin: None, collation: None }]
+}
+
+/// Explains a statement; with `analyze`, by carrying it out.
+pub async fn execute(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    (analyze, format): (bool, ExplainFormat),
+    statement: &BoundStatement,
+    parameters: &[Datum],
+) -> Result<StatementResult, Report> {
+    if let BoundStatement::Utility(tree) = statement
+        && let Statement::Execute { name: Some(name), parameters, .. } = tree.as_ref()
+    {
+        let (executed, values) = prepared_with_values(session, name, parameters)?;
+        return Box::pin(execute(session, &executed, (analyze, format), &executed.bound.statement, &values)).await;
+    }
+    if let BoundStatement::Parts(parts) = statement {
+        if analyze {
+            return Err(Report::unsupported("EXPLAIN ANALYZE of a statement whose WITH list is carried out part by part"));
+        }
+        return Ok(explained(parts_lines(session, prepared, parts, parameters).await?, format));
+    }
+    let bound = sql::bound::Bound {
+        statement: statement.clone(),
+        locking: prepared.bound.locking.clone(),
+        parameters: prepared.bound.parameters.clone(),
+        accesses: Accesses::default(),
+        calls_routines: prepared.bound.calls_routines,
+    };
+    let point = PointPlan::plan(&bound, &prepared.view, &session.expression_settings())?.filter(|point| point.target().is_some());
+    let text = match (point, source(statement)) {
+        (point, _) if analyze && verb(statement).is_some() => analyze_change(session, prepared, point, statement, parameters).await?,
+        (Some(point), _) if !analyze => point_lines(&point, statement),
+        (_, Some(plan)) => plan_lines(session, prepared, plan, analyze, parameters, statement).await?,
+        _ => vec!["Utility statement".to_owned()],
+    };
+    Ok(explained(text, format))
+}
+
+fn explained(text: Vec<String>, format: ExplainFormat) -> StatementResult {
+    let text = if format == ExplainFormat::Text { text } else { vec![formats::document(&text, format)] };
+    let rows = text.into_iter().map(|line| vec![Datum::Text(line)]).collect();
+    StatementResult::Rows { columns: columns(format).into(), rows: Rows::Values(rows), tag: RowsTag::Fixed("EXPLAIN".into()) }
+}
+
+/// The plans of a statement of several parts, in the order in which they are carried out.
+async fn parts_lines(
+    session: &SessionState,
+    prepared: &Arc<Prepared>,
+    parts: &BoundParts,
+    parameters: &[Datum],
+) -> Result<Vec<String>, Report> {
+    let context = statement_context(session, &prepared.view).await?;
+    let mut given = Given::new(context, &prepared.bound.parameters, parameters);
+    for part in &parts.parts {
+        given.add(&part.rows, &part.types, &[])?;
+    }
+    let mut text = Vec::new();
+    let numbered = parts.parts.iter().enumerate().map(|(at, part)| (format!("Part {} of WITH", at + 1), &part.statement));
+    for (title, statement) in numbered.chain(std::iter::once(("Statement".to_owned(), parts.main.as_ref()))) {
+        text.push(title);
+        if let Some(plan) = source(statement) {
+            let plan = given.fill(plan)?;
+            let lines = plan_lines(session, prepared, &plan, false, parameters, statement).await?;
+            text.extend(lines.into_iter().map(|line| format!("  {line}")));
+        }
+    }
+    Ok(text)
+}
+
+/// Changes rows, and tells how they were found and how many they were.
+async fn analyze_change(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    point: Option<PointPlan>,
+    statement: &BoundStatement,
+    parameters: &[Datum],
+) -> Result<Vec<String>, Report> {
+    let start = session.coordinator.clock.monotonic();
+    let by_key = match &point {
+        Some(point) => point.execute(session, prepared, parameters).await?.map(|result| (point_lines(point, statement), result)),
+        None => None,
+    };
+    let (mut text, result) = match by_key {
+        Some(done) => done,
+        None => {
+            session.observed_plan = Some(Arc::default());
+            let result = crate::execute::execute_by_plan(session, prepared, statement, parameters).await;
+            let plan = session.observed_plan.take().and_then(|slot| slot.lock().take());
+            let mut text = plan.map(|plan| lines(&plan, true)).unwrap_or_default();
+            text.insert(text.len().min(1), verb(statement).unwrap_or_default().to_owned());
+            (text, result?)
+        }
+    };
+    let rows = match &result {
+        StatementResult::Rows { tag: RowsTag::Fixed(tag), .. } | StatementResult::Command(tag) => {
+            tag.rsplit(' ').next().unwrap_or_default().to_owned()
+        }
+        _ => return Err(Report::internal("a change of rows gave an unexpected result")),
+    };
+    push_totals(&mut text, &rows, session.coordinator.clock.monotonic().saturating_sub(start));
+    Ok(text)
+}
+
+fn push_totals(text: &mut Vec<String>, rows: &str, took: Duration) {
+    text.push(format!("Rows: {rows}"));
+    text.push(format!("Execution Time: {:.3} ms", took.as_secs_f64() * 1e3));
+}
+
+/// The plan that finds a statement's rows.
+fn source(statement: &BoundStatement) -> Option<&LogicalPlan> {
+    match statement {
+        BoundStatement::Query { query, .. } => Some(&query.plan),
+        BoundStatement::Insert(insert) => Some(&insert.source),
+        BoundStatement::Update(update) => Some(&update.source),
+        BoundStatement::Delete(delete) => Some(&delete.source),
+        BoundStatement::Merge(merge) => Some(&merge.source),
+        _ => None,
+    }
+}
+
+fn verb(statement: &BoundStatement) -> Option<&'static str> {
+    match statement {
+        BoundStatement::Insert(_) => Some("Insert"),
+        BoundStatement::Update(_) => Some("Update"),
+        BoundStatement::Delete(_) => Some("Delete"),
+        BoundStatement::Merge(_) => Some("Merge"),
+        _ => None,
+    }
+}
+
+fn point_lines(point: &PointPlan, statement: &BoundStatement) -> Vec<String> {
+    let Some(target) = point.target() else { return Vec::new() };
+    let route = Route {
+        kind: RouteKind::Point,
+        read: 1,
+        total: target.map.partitions.len(),
+        workers: 1,
+        what: target.table.name.clone(),
+        why: "the whole key is bound".into(),
+    };
+    let operator = match statement {
+        BoundStatement::Query { .. } => "Get",
+        other => verb(other).unwrap_or("Get"),
+    };
+    let others = if route.total > 1 { "; the others were pruned by the condition on the key" } else { "" };
+    vec![route_text(&route), format!("{operator}: {}, 1 of {} partitions by key{others}", target.table.name, route.total)]
+}
+
+async fn plan_lines(
+    session: &SessionState,
+    prepared: &Arc<Prepared>,
+    plan: &LogicalPlan,
+    analyze: bool,
+    parameters: &[Datum],
+    statement: &BoundStatement,
+) -> Result<Vec<String>, Report> {
+    let context = statement_context(session, &prepared.view).await?;
+    let planner = &session.coordinator.planner;
+    let types = &prepared.bound.parameters;
+    let mut optimised = planner.optimise(plan, &context)?;
+    if !types.is_empty() && parameters.len() == types.len() {
+        optimised = planner.bind_parameters(optimised, types, parameters, &context)?;
+    }
+    let physical = planner.physical(&optimised, &context).await?;
+    let mut took = None;
+    let mut rows = 0;
+    if analyze {
+        let start = session.coordinator.clock.monotonic();
+        let mut stream = planner.execute(Arc::clone(&physical), &context)?;
+        while let Some(batch) = stream.next().await {
+            rows += batch?.num_rows();
+        }
+        took = Some(session.coordinator.clock.monotonic().saturating_sub(start));
+    }
+    let mut text = lines(&physical, analyze);
+    if let Some(verb) = verb(statement) {
+        text.insert(1, verb.to_owned());
+    }
+    if let Some(took) = took {
+        push_totals(&mut text, &rows.to_string(), took);
+    }
+    Ok(text)
+}

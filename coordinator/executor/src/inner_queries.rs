@@ -1,0 +1,35 @@
+//! Queries that the server itself asks while it carries out a statement.
+
+use common::datum::Datum;
+use common::error::Report;
+use common::types::{Scalar, SqlType};
+
+use crate::read::select;
+use crate::result::StatementResult;
+use crate::session::{SessionState, definer};
+
+/// Whether a query has a row.
+pub async fn has_row(session: &mut SessionState, text: &str) -> Result<bool, Report> {
+    Ok(!rows_of(session, text, &[Scalar::Int4.into()]).await?.is_empty())
+}
+
+/// The text in a query's first row.
+pub(crate) async fn first_text(session: &mut SessionState, text: &str) -> Result<Option<String>, Report> {
+    let row = rows_of(session, text, &[Scalar::Text.into()]).await?.into_iter().next();
+    Ok(row.and_then(|row| row.into_iter().next()).and_then(|value| if let Datum::Text(text) = value { Some(text) } else { None }))
+}
+
+/// All rows of a query, as values of these types.
+pub async fn rows_of(session: &mut SessionState, text: &str, types: &[SqlType]) -> Result<Vec<Vec<Datum>>, Report> {
+    let parsed = sql::parse::parse_generated(text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
+    // What is looked up here is not shown to anybody.
+    let prepared = definer::prepare_as_server(session, &parsed, Vec::new())?;
+    let before = std::mem::replace(&mut session.wants_batches, true);
+    let result = crate::execute::execute_inside(session, &prepared).await;
+    session.wants_batches = before;
+    match result? {
+        StatementResult::Rows { rows: crate::result::Rows::Batches(stream), .. } => select::collect_rows(stream, types, 1 << 20).await,
+        StatementResult::Rows { rows: crate::result::Rows::Values(rows), .. } => Ok(rows),
+        _ => Ok(Vec::new()),
+    }
+}

@@ -1,0 +1,22 @@
+//! WRITE ME
+
+pub mod constraints;
+pub mod copy;
+pub mod cursors;
+pub mod execute;
+pub mod explain;
+pub mod hosts;
+pub mod inner_queries;
+pub mod locks;
+pub mod point;
+pub mod prepared;
+pub mod read;
+pub mod read_only;
+pub mod redaction;
+pub mod result;
+pub mod routine_calls;
+pub mod session;
+pub mod transaction_control;
+pub mod transcoder;
+pub mod triggers;
+pub mod write;

@@ -1,0 +1,150 @@
+//! Locking rows at their owners.
+//!
+//! Rows are locked in one order, of workers, partitions and keys, by every statement: two that change the same rows wait for each other and are
+//! not in a deadlock.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use common::error::Report;
+use common::ids::{CatalogVersion, Oid, PartitionId, RelationId, WorkerId};
+use query::batch_sizes::RequestSize;
+use query::memory::Reservation;
+use rpc::worker_api::{FoundRow, LockMode, LockRequest, LockWait, LockedRow, PartitionRef};
+use schema::target_table::TargetTable;
+use schema::target_tree::TargetTree;
+use schema::write_set::Destination;
+use txn::transaction::Transaction;
+
+/// Locks rows at their owners, and answers the newest row for each key, in the keys' order.
+pub async fn lock_rows(
+    transaction: &mut Transaction,
+    target: &TargetTable,
+    keys: Vec<Bytes>,
+    mode: LockMode,
+    wait: LockWait,
+) -> Result<Vec<Option<FoundRow>>, Report> {
+    lock_keys(transaction, target.version, target.destination(), keys, mode, wait).await
+}
+
+/// Locks rows of several tables, in the order of their oids. `take` is given each answer as it comes, with the index of its row.
+pub async fn lock_each_tree_row(
+    transaction: &mut Transaction,
+    targets: &TargetTree,
+    rows: &[(Oid, Bytes)],
+    how: (LockMode, LockWait),
+    mut take: impl FnMut(usize, LockedRow) -> Result<(), Report>,
+) -> Result<(), Report> {
+    let tables: BTreeSet<Oid> = rows.iter().map(|(table, _)| *table).collect();
+    for table in tables {
+        let target = &targets.member(table)?.target;
+        let keys = by_partition(target.destination(), (0..rows.len()).filter(|at| rows[*at].0 == table), |at| &rows[at].1);
+        lock_each(transaction, (target.version, target.destination().relation), keys, how, &mut take).await?;
+    }
+    Ok(())
+}
+
+/// As [`lock_rows`], for any relation: the entries of a global index too.
+pub async fn lock_keys(
+    transaction: &mut Transaction,
+    version: CatalogVersion,
+    destination: Destination<'_>,
+    keys: Vec<Bytes>,
+    mode: LockMode,
+    wait: LockWait,
+) -> Result<Vec<Option<FoundRow>>, Report> {
+    let locked = try_lock_keys(transaction, version, destination, &keys, mode, wait).await?;
+    Ok(locked.into_iter().map(LockedRow::found).collect())
+}
+
+/// As [`lock_keys`], and tells which keys SKIP LOCKED has left out.
+pub async fn try_lock_keys(
+    transaction: &mut Transaction,
+    version: CatalogVersion,
+    destination: Destination<'_>,
+    keys: &[Bytes],
+    mode: LockMode,
+    wait: LockWait,
+) -> Result<Vec<LockedRow>, Report> {
+    let mut locked = vec![LockedRow::Missing; keys.len()];
+    let memory = Reservation::new("the locked rows");
+    let take = |at: usize, row: LockedRow| {
+        memory.grow(bytes_of(&row))?;
+        locked[at] = row;
+        Ok(())
+    };
+    let keys = by_partition(destination, 0..keys.len(), |at| &keys[at]);
+    lock_each(transaction, (version, destination.relation), keys, (mode, wait), take).await?;
+    Ok(locked)
+}
+
+/// Keys with their indexes, in the order in which they are locked.
+type OrderedKeys<'a> = BTreeMap<(WorkerId, PartitionId), (PartitionRef, Vec<(&'a Bytes, usize)>)>;
+
+fn by_partition<'a>(
+    destination: Destination<'_>,
+    indexes: impl Iterator<Item = usize>,
+    key_of: impl Fn(usize) -> &'a Bytes,
+) -> OrderedKeys<'a> {
+    let mut ordered = OrderedKeys::new();
+    for at in indexes {
+        let (worker, partition) = destination.route(key_of(at));
+        ordered.entry((worker, partition.id)).or_insert_with(|| (partition, Vec::new())).1.push((key_of(at), at));
+    }
+    ordered.values_mut().for_each(|(_, keys)| keys.sort_unstable());
+    ordered
+}
+
+/// Each answer carries the rows, so the number of keys in a request follows the size of the rows before.
+async fn lock_each(
+    transaction: &mut Transaction,
+    (version, relation): (CatalogVersion, RelationId),
+    ordered: OrderedKeys<'_>,
+    how: (LockMode, LockWait),
+    mut take: impl FnMut(usize, LockedRow) -> Result<(), Report>,
+) -> Result<(), Report> {
+    let mut size = RequestSize::default();
+    for ((worker, _), (partition, keys)) in ordered {
+        let mut rest = keys.as_slice();
+        while !rest.is_empty() {
+            let (now, later) = rest.split_at(size.keys().min(rest.len()));
+            rest = later;
+            let wanted = now.iter().map(|(key, _)| Bytes::clone(key)).collect();
+            let rows = lock_at(transaction, version, relation, (worker, partition), wanted, how).await?;
+            size.answered(now.len(), rows.iter().map(bytes_of).sum());
+            now.iter().zip(rows).try_for_each(|((_, at), row)| take(*at, row))?;
+        }
+    }
+    Ok(())
+}
+
+fn bytes_of(row: &LockedRow) -> usize {
+    if let LockedRow::Found(found) = row { found.row.len() } else { 0 }
+}
+
+/// Locks keys of one partition at its owner.
+pub async fn lock_at(
+    transaction: &mut Transaction,
+    version: CatalogVersion,
+    relation: RelationId,
+    (worker, partition): (WorkerId, PartitionRef),
+    keys: Vec<Bytes>,
+    (mode, wait): (LockMode, LockWait),
+) -> Result<Vec<LockedRow>, Report> {
+    let known = transaction.touch(worker);
+    let request = LockRequest {
+        catalog_version: version,
+        transaction: transaction.id(),
+        relation,
+        partition,
+        keys,
+        mode,
+        wait,
+        rows_max: None,
+        is_known: known.get(),
+        stage: transaction.stage(),
+    };
+    let rows = transaction.coordinator().worker(worker)?.lock(request).await?;
+    known.set();
+    Ok(rows)
+}

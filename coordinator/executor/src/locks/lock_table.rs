@@ -1,0 +1,159 @@
+//! LOCK TABLE: at each worker that has partitions of the table, in the order of the workers. What it means there is in `worker::table_locks`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use catalog::objects::{Table, WorkerState};
+use catalog::privileges::{ObjectClass, Privileges};
+use catalog::state::CatalogState;
+use common::error::{Report, SqlError};
+use common::ids::{CatalogVersion, Oid, RelationId, WorkerId};
+use common::sqlstate::SqlState;
+use rpc::worker_api::{LockMode, LockTableRequest, LockWait, WaitLimit};
+use schema::privileges;
+use schema::schema_view::has_option;
+use sql::schema::RelationKind;
+use sqlparser::ast::{Lock, LockTableMode};
+
+use crate::prepared::Prepared;
+use crate::result::StatementResult;
+use crate::session::SessionState;
+
+/// Runs it.
+pub async fn execute(session: &mut SessionState, prepared: &Prepared, lock: &Lock) -> Result<StatementResult, Report> {
+    if !session.transaction.is_open() {
+        return Err(Report::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, "LOCK TABLE can only be used in transaction blocks"));
+    }
+    let mode = mode_of(lock.lock_mode.as_ref());
+    let wait = session.lock_wait();
+    let wait = if lock.nowait { wait.with_limit(WaitLimit::No) } else { wait };
+    let settings = session.expression_settings();
+    for target in &lock.tables {
+        let info = sql::find_relation(&target.name, prepared.view.as_ref(), &settings).map_err(|e| e.report())?;
+        let state = prepared.view.state();
+        if matches!(info.kind, RelationKind::Sequence | RelationKind::MaterializedView) {
+            let kind = privileges::relation_kind(state, info.oid);
+            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot lock relation \"{}\"", info.name))
+                .with_detail(format!("This operation is not supported for {kind}s.")));
+        }
+        for table in tables_of(state, session.role(), info.oid, target.only, mode)? {
+            lock_at_owners(session, state, &table, Wanted { mode, stops_readers: mode == LockMode::AccessExclusive, wait }).await?;
+        }
+    }
+    Ok(StatementResult::Command("LOCK TABLE".to_owned()))
+}
+
+/// The tables that locking a relation locks: itself with those that inherit from it, or all that a view reads.
+fn tables_of(state: &CatalogState, role: Oid, relation: Oid, only: bool, mode: LockMode) -> Result<Vec<Arc<Table>>, Report> {
+    let (mut tables, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut open = vec![(role, relation)];
+    while let Some((checked, oid)) = open.pop() {
+        if !seen.insert((checked, oid)) {
+            continue;
+        }
+        if let Some(view) = state.view(oid) {
+            check_allowed(state, checked, (oid, &view.name), mode)?;
+            let reader = if has_option(&view, "security_invoker") { role } else { state.owner(oid) };
+            open.extend(view.query.uses.iter().map(|used| (reader, used.relation)));
+        } else if let Some(table) = state.table(oid).filter(|table| table.materialized.is_none()) {
+            check_allowed(state, checked, (oid, &table.name), mode)?;
+            tables.push(table);
+            tables.extend(if only && oid == relation { Vec::new() } else { state.descendants(oid) });
+        }
+    }
+    Ok(tables)
+}
+
+/// Reading locks want SELECT, others a privilege to change rows.
+fn check_allowed(state: &CatalogState, role: Oid, (table, name): (Oid, &str), mode: LockMode) -> Result<(), Report> {
+    let changes = Privileges::UPDATE.and(Privileges::DELETE).and(Privileges::TRUNCATE);
+    let any_of = match mode {
+        LockMode::AccessShare => Privileges::SELECT,
+        LockMode::RowExclusive => changes.and(Privileges::INSERT),
+        _ => changes,
+    };
+    if !privileges::allowed(state, role, ObjectClass::Table, table, any_of).is_empty() {
+        return Ok(());
+    }
+    Err(privileges::denied(privileges::relation_kind(state, table), name))
+}
+
+#[derive(Clone, Copy)]
+struct Wanted {
+    mode: LockMode,
+    stops_readers: bool,
+    wait: LockWait,
+}
+
+/// Locks a table for the open block; plain reads go on.
+pub async fn lock_table(session: &mut SessionState, state: &CatalogState, table: &Table, mode: LockMode) -> Result<(), Report> {
+    let wait = session.lock_wait();
+    lock_at_owners(session, state, table, Wanted { mode, stops_readers: false, wait }).await
+}
+
+/// Locks a table that is being dropped at the workers that are up. Whatever one that is down still writes goes with the table: it learns of the drop from the
+/// catalog when it returns, and removes the rows then.
+pub async fn lock_to_drop(session: &mut SessionState, state: &CatalogState, table: &Table) -> Result<(), Report> {
+    let wanted = Wanted { mode: LockMode::AccessExclusive, stops_readers: false, wait: session.lock_wait() };
+    for worker in owners(state, table)?.into_iter().filter(|worker| is_up(state, *worker)) {
+        ask(session, worker, state.version(), table.storage, wanted).await?;
+    }
+    Ok(())
+}
+
+async fn lock_at_owners(session: &mut SessionState, state: &CatalogState, table: &Table, wanted: Wanted) -> Result<(), Report> {
+    for worker in owners(state, table)? {
+        ask(session, worker, state.version(), table.storage, wanted).await?;
+    }
+    Ok(())
+}
+
+fn owners(state: &CatalogState, table: &Table) -> Result<BTreeSet<WorkerId>, Report> {
+    let missing = || Report::internal(format!("table \"{}\" has no partition map", table.name));
+    let map = state.partition_map(table.storage).ok_or_else(missing)?;
+    Ok(map.partitions.iter().map(|partition| partition.worker).collect())
+}
+
+fn is_up(state: &CatalogState, worker: WorkerId) -> bool {
+    state.worker(worker).is_some_and(|worker| worker.state == WorkerState::Up)
+}
+
+/// Locks the number of a name for the open block: at this worker, or while it is down at the first that is up. Two transactions that choose differently do not
+/// wait for each other; the catalog then refuses the second to commit.
+pub async fn lock_at(session: &mut SessionState, worker: WorkerId, relation: RelationId, mode: LockMode) -> Result<(), Report> {
+    let state = session.state();
+    let worker = if is_up(&state, worker) { worker } else { state.live_workers().next().map_or(worker, |live| live.id) };
+    let (version, wait) = (state.version(), session.lock_wait());
+    ask(session, worker, version, relation, Wanted { mode, stops_readers: false, wait }).await
+}
+
+async fn ask(
+    session: &mut SessionState,
+    worker: WorkerId,
+    catalog_version: CatalogVersion,
+    relation: RelationId,
+    wanted: Wanted,
+) -> Result<(), Report> {
+    let coordinator = Arc::clone(&session.coordinator);
+    let Some(transaction) = session.transaction.transaction(&coordinator).await? else { return Ok(()) };
+    let known = transaction.touch(worker);
+    let (stage, transaction) = (transaction.stage(), transaction.id());
+    let Wanted { mode, stops_readers, wait } = wanted;
+    let request = LockTableRequest { catalog_version, transaction, relation, mode, stops_readers, wait, is_known: known.get(), stage };
+    coordinator.worker(worker)?.lock_table(request).await?;
+    known.set();
+    Ok(())
+}
+
+fn mode_of(mode: Option<&LockTableMode>) -> LockMode {
+    match mode {
+        None | Some(LockTableMode::AccessExclusive) => LockMode::AccessExclusive,
+        Some(LockTableMode::AccessShare) => LockMode::AccessShare,
+        Some(LockTableMode::RowShare) => LockMode::RowShare,
+        Some(LockTableMode::RowExclusive) => LockMode::RowExclusive,
+        Some(LockTableMode::ShareUpdateExclusive) => LockMode::ShareUpdateExclusive,
+        Some(LockTableMode::Share) => LockMode::Share,
+        Some(LockTableMode::ShareRowExclusive) => LockMode::ShareRowExclusive,
+        Some(LockTableMode::Exclusive) => LockMode::Exclusive,
+    }
+}

@@ -1,0 +1,195 @@
+//! A statement that was parsed and bound, with everything that can be done once: its result columns, its point template, its optimised plan.
+//!
+//! The [`Binding`] outlives changes of the catalog that do not concern it (the statement cache); a [`Prepared`] pairs it with one state to run against.
+
+use std::ops::Deref;
+use std::sync::{Arc, OnceLock};
+
+use common::error::{Report, SqlError};
+use common::ids::Oid;
+use common::types::{Scalar, SqlType};
+use common::user_types::LookupLog;
+use datafusion::logical_expr::LogicalPlan;
+use schema::privileges;
+use schema::schema_view::{LoggedView, SchemaView};
+use sql::bound::{Bound, BoundStatement, OutputColumn};
+use sql::parse::ParsedStatement;
+use sqlparser::ast::Statement;
+
+use crate::constraints::foreign_keys;
+use crate::point::PointPlan;
+use crate::point::range::RangeSelect;
+use crate::session::SessionState;
+use crate::session::set_statement::shown_name;
+
+/// A bound statement, and a state of the catalog in which the binding holds.
+pub struct Prepared {
+    pub view: Arc<SchemaView>,
+    binding: Arc<Binding>,
+}
+
+impl Deref for Prepared {
+    type Target = Binding;
+
+    fn deref(&self) -> &Binding {
+        &self.binding
+    }
+}
+
+/// What binding makes of a statement. It holds the definitions that it uses, and no catalog state.
+pub struct Binding {
+    pub statement: ParsedStatement,
+    pub bound: Bound,
+    pub point: Option<PointPlan>,
+    pub range: Option<RangeSelect>,
+    /// Whether it writes tables that have foreign keys or triggers, or are referenced.
+    pub has_consequences: bool,
+    /// Whose rights it is bound with.
+    pub role: Oid,
+    /// Why that role may not run it.
+    pub denied: Option<Box<Report>>,
+    /// The optimised logical plan with its placeholders, made at first use.
+    pub optimised: OnceLock<LogicalPlan>,
+    columns: Arc<[OutputColumn]>,
+    settings_key: Arc<str>,
+    /// The session's schema of temporary objects.
+    temporary_schema: Option<Arc<str>>,
+}
+
+impl Binding {
+    /// Binds; `log` learns what was looked up in the catalog.
+    pub fn new(
+        session: &SessionState,
+        view: &Arc<SchemaView>,
+        statement: &ParsedStatement,
+        declared: Vec<Option<SqlType>>,
+        log: Option<&Arc<LookupLog>>,
+    ) -> Result<Self, Report> {
+        let mut settings = session.expression_settings();
+        let bound = match log {
+            Some(log) => {
+                settings.types = Arc::new(settings.types.logging_to(log));
+                sql::bind(statement, &LoggedView { view, log }, &settings, declared)
+            }
+            None => sql::bind(statement, view.as_ref(), &settings, declared),
+        };
+        let bound = bound.map_err(|e| e.report())?;
+        let columns: Arc<[OutputColumn]> = result_columns(&bound.statement).into();
+        let has_triggers = crate::triggers::concern(&bound.statement, view, &settings)?;
+        let point = if has_triggers { None } else { PointPlan::plan(&bound, view, &settings)? };
+        let range = if point.is_none() { RangeSelect::plan(&bound, view, &settings)? } else { None };
+        let has_consequences = has_triggers || foreign_keys::concerns(&bound.statement, view, &settings)?;
+        let denied = privileges::refusal(view.state(), session.role(), &bound.accesses);
+        let denied = denied.or_else(|| session.settings.restricted_view(view.state(), &bound.accesses));
+        let denied = denied.or_else(|| privileges::refused_function(view.state(), session.role(), &bound)).map(Box::new);
+        Ok(Self {
+            role: session.role(),
+            denied,
+            has_consequences,
+            statement: statement.clone(),
+            bound,
+            point,
+            range,
+            optimised: OnceLock::new(),
+            columns,
+            settings_key: Arc::clone(session.settings.binding_key()),
+            temporary_schema: settings.temporary_schema,
+        })
+    }
+}
+
+impl Prepared {
+    /// Pairs a binding with a state of the catalog in which it holds.
+    pub fn new(view: Arc<SchemaView>, binding: Arc<Binding>) -> Self {
+        Self { view, binding }
+    }
+
+    /// Binds.
+    pub fn bind(session: &SessionState, statement: &ParsedStatement, declared: Vec<Option<SqlType>>) -> Result<Self, Report> {
+        let view = session.view();
+        Ok(Self { binding: Arc::new(Binding::new(session, &view, statement, declared, None)?), view })
+    }
+
+    /// Lets a statement that [`Self::bind`] has just returned write rows whoever may not: what it reads is still looked at.
+    pub fn allow_insert(&mut self, session: &SessionState) {
+        if let Some(binding) = Arc::get_mut(&mut self.binding).filter(|binding| binding.denied.is_some()) {
+            binding.bound.accesses.relations.retain(|access| access.kind != sql::accesses::AccessKind::Insert);
+            binding.denied = privileges::refusal(self.view.state(), session.role(), &binding.bound.accesses).map(Box::new);
+        }
+    }
+
+    /// The same with other plans in the statement.
+    pub fn with_statement(&self, statement: BoundStatement) -> Self {
+        let bound = Bound { statement, locking: Vec::new(), ..self.bound.clone() };
+        let binding = Binding {
+            statement: self.statement.clone(),
+            bound,
+            point: None,
+            range: None,
+            has_consequences: self.has_consequences,
+            role: self.role,
+            denied: None,
+            optimised: OnceLock::new(),
+            columns: Arc::clone(&self.columns),
+            settings_key: Arc::clone(&self.settings_key),
+            temporary_schema: self.temporary_schema.clone(),
+        };
+        Self { view: Arc::clone(&self.view), binding: Arc::new(binding) }
+    }
+
+    /// The columns of its result; none for a statement that returns no rows.
+    pub fn columns(&self) -> &Arc<[OutputColumn]> {
+        &self.columns
+    }
+
+    /// Whether it can run as it is: its view and its settings are the session's.
+    pub fn is_current(&self, session: &SessionState) -> bool {
+        let statement_is_bound_to_nothing = matches!(self.bound.statement, BoundStatement::Empty);
+        statement_is_bound_to_nothing
+            || (self.is_of(&session.view())
+                && self.settings_key == *session.settings.binding_key()
+                && self.temporary_schema == session.temporary_schema)
+    }
+
+    fn is_of(&self, view: &SchemaView) -> bool {
+        self.view.state().version() == view.state().version() && self.view.number() == view.number()
+    }
+
+    /// Whether its result is rows, be they without columns.
+    pub fn returns_rows(&self) -> bool {
+        let is_query = match &self.bound.statement {
+            BoundStatement::Parts(parts) => matches!(*parts.main, BoundStatement::Query { .. }),
+            other => matches!(other, BoundStatement::Query { .. }),
+        };
+        is_query || !self.columns.is_empty()
+    }
+}
+
+/// What RowDescription tells of a statement.
+pub(crate) fn result_columns(statement: &BoundStatement) -> Vec<OutputColumn> {
+    match statement {
+        BoundStatement::Query { query, .. } => query.columns.clone(),
+        BoundStatement::Insert(insert) => insert.returning.as_ref().map(|r| r.columns.clone()).unwrap_or_default(),
+        BoundStatement::Update(update) => update.returning.as_ref().map(|r| r.columns.clone()).unwrap_or_default(),
+        BoundStatement::Delete(delete) => delete.returning.as_ref().map(|r| r.columns.clone()).unwrap_or_default(),
+        BoundStatement::Parts(parts) => result_columns(&parts.main),
+        BoundStatement::Call(call) => call.columns.clone(),
+        other => utility_columns(other),
+    }
+}
+
+/// The result columns of statements that are no queries.
+fn utility_columns(statement: &BoundStatement) -> Vec<OutputColumn> {
+    let text = |name: &str| OutputColumn { name: name.to_owned(), ty: Scalar::Text.into(), origin: None, collation: None };
+    match statement {
+        BoundStatement::Explain { format, .. } => crate::explain::columns(*format),
+        BoundStatement::Utility(tree) => match tree.as_ref() {
+            Statement::ShowVariable { variable } => match shown_name(variable).as_str() {
+                "all" => vec![text("name"), text("setting"), text("description")],
+                name => vec![text(schema::settings::Settings::reported_name(name).unwrap_or(name))],
+            },
+            _ => Vec::new(),
+        },
+        _ => Vec::new(),
+    }
+}

@@ -1,0 +1,4 @@
+//! WRITE ME
+
+pub mod local_rows;
+pub mod select;

@@ -1,0 +1,129 @@
+//! Rows that a statement's plans read and the coordinator has: what its WITH parts returned, and what it is about to write.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use arrow::record_batch::RecordBatch;
+use common::datum::Datum;
+use common::error::Report;
+use common::types::SqlType;
+use datafusion::datasource::{MemTable, provider_as_source};
+use datafusion::logical_expr::{LogicalPlan, TableSource};
+use functions::sizes::row_bytes;
+use futures::StreamExt;
+use query::batch_sizes::total_bytes;
+use query::context::StatementContext;
+use query::memory::{Reservation, batch_bytes};
+use sql::bound::WRITTEN_ROWS;
+use sql::given_rows::{fill_in, schema_of};
+
+use crate::read::select::{batch_rows, run_plan};
+use crate::result::buffer::batch_of;
+use crate::result::{ResultStream, Rows};
+use crate::session::SessionState;
+
+const PURPOSE: &str = "the rows of a statement";
+
+/// What the plans of one statement read besides tables: its snapshot, the rows of its parts, its parameters.
+pub struct Given<'a> {
+    pub context: Arc<StatementContext>,
+    pub parameter_types: &'a [SqlType],
+    pub parameters: &'a [Datum],
+    parts: HashMap<String, Arc<dyn TableSource>>,
+    /// For the rows that the statement keeps in memory until it ends.
+    memory: Reservation,
+}
+
+impl<'a> Given<'a> {
+    /// Nothing but the snapshot and the parameters.
+    pub fn new(context: Arc<StatementContext>, parameter_types: &'a [SqlType], parameters: &'a [Datum]) -> Self {
+        Self { context, parameter_types, parameters, parts: HashMap::new(), memory: Reservation::new(PURPOSE) }
+    }
+
+    /// Adds the rows of a part.
+    pub fn add(&mut self, name: &str, types: &[SqlType], rows: &[Vec<Datum>]) -> Result<(), Report> {
+        self.parts.insert(name.to_owned(), source_of(types, rows)?);
+        Ok(())
+    }
+
+    /// Adds the rows of a part, as [`crate::result::buffer::RowBuffer`] gives them.
+    pub async fn add_rows(&mut self, name: &str, types: &[SqlType], rows: Rows) -> Result<(), Report> {
+        let mut stream = match rows {
+            Rows::Values(rows) => return self.add(name, types, &rows),
+            Rows::Batches(stream) => stream,
+            Rows::Stored(_) => return Err(Report::internal("a part of a statement gives stored rows")),
+        };
+        let mut batches = Vec::new();
+        while let Some(batch) = stream.next().await.transpose()? {
+            self.reserve(total_bytes(&batch))?;
+            batches.push(batch);
+        }
+        self.parts.insert(name.to_owned(), table_of(types, batches)?);
+        Ok(())
+    }
+
+    /// Reserves memory until the statement ends.
+    pub fn reserve(&self, bytes: usize) -> Result<(), Report> {
+        self.memory.grow(bytes)
+    }
+
+    /// The plan with the parts' rows in it.
+    pub fn fill(&self, plan: &LogicalPlan) -> Result<LogicalPlan, Report> {
+        if self.parts.is_empty() {
+            return Ok(plan.clone());
+        }
+        fill_in(plan, &self.parts).map_err(|e| query::errors::report(&e))
+    }
+
+    /// Starts a plan.
+    pub async fn batches(&self, session: &mut SessionState, plan: &LogicalPlan) -> Result<ResultStream, Report> {
+        run_plan(session, &self.context, &self.fill(plan)?, self.parameter_types, self.parameters).await
+    }
+
+    /// All rows of a plan, as values of these types.
+    pub async fn rows(&self, session: &mut SessionState, plan: &LogicalPlan, types: &[SqlType]) -> Result<Vec<Vec<Datum>>, Report> {
+        reserved_rows(self.batches(session, plan).await?, types, &self.memory).await
+    }
+
+    /// The same for a plan over rows that are being written.
+    pub async fn over_written(
+        &self,
+        session: &mut SessionState,
+        plan: &LogicalPlan,
+        written: (&[SqlType], &[Vec<Datum>]),
+        types: &[SqlType],
+    ) -> Result<Vec<Vec<Datum>>, Report> {
+        let source = HashMap::from([(WRITTEN_ROWS.to_owned(), source_of(written.0, written.1)?)]);
+        let plan = fill_in(plan, &source).map_err(|e| query::errors::report(&e))?;
+        reserved_rows(self.batches(session, &plan).await?, types, &Reservation::new(PURPOSE)).await
+    }
+}
+
+async fn reserved_rows(mut batches: ResultStream, types: &[SqlType], memory: &Reservation) -> Result<Vec<Vec<Datum>>, Report> {
+    let mut rows = Vec::new();
+    while let Some(batch) = batches.next().await {
+        let before = rows.len();
+        batch_rows(&batch?, types, &mut rows)?;
+        memory.grow(rows[before..].iter().map(|row| row_bytes(row)).sum())?;
+    }
+    Ok(rows)
+}
+
+/// Rows as a plan reads them.
+pub fn source_of(types: &[SqlType], rows: &[Vec<Datum>]) -> Result<Arc<dyn TableSource>, Report> {
+    let (mut batches, mut start, mut bytes) = (Vec::new(), 0, 0);
+    for (at, row) in rows.iter().enumerate() {
+        if bytes >= batch_bytes() {
+            batches.push(batch_of(types, &rows[start..at])?);
+            (start, bytes) = (at, 0);
+        }
+        bytes += row_bytes(row);
+    }
+    batches.push(batch_of(types, &rows[start..])?);
+    table_of(types, batches)
+}
+
+fn table_of(types: &[SqlType], batches: Vec<RecordBatch>) -> Result<Arc<dyn TableSource>, Report> {
+    let table = MemTable::try_new(schema_of(types), vec![batches]).map_err(|e| query::errors::report(&e))?;
+    Ok(provider_as_source(Arc::new(table)))
+}

@@ -1,0 +1,124 @@
+//! What executing a statement gives to the wire.
+
+pub mod buffer;
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use arrow::record_batch::RecordBatch;
+use bytes::Bytes;
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::row::decode_row;
+use common::types::SqlType;
+use futures::{Stream, StreamExt};
+use sql::bound::OutputColumn;
+
+use crate::read::select::batch_rows;
+
+/// Batches of a result. Dropping it cancels the statement's work on every worker.
+pub type ResultStream = Pin<Box<dyn Stream<Item = Result<RecordBatch, Report>> + Send>>;
+
+/// The rows of a result, in the form in which they were found.
+pub enum Rows {
+    /// Stored rows whose columns are given out unchanged: the point path.
+    Stored(StoredRows),
+    /// Values: small results that are computed a row at a time.
+    Values(Vec<Vec<Datum>>),
+    /// Batches as they come.
+    Batches(ResultStream),
+}
+
+/// Stored rows and which of their columns the result shows.
+pub struct StoredRows {
+    /// Types of the stored row.
+    pub types: Arc<[SqlType]>,
+    /// What columns read as that a row is too short to have.
+    pub missing: Arc<[Datum]>,
+    /// For each output column, its place in the stored row.
+    pub outputs: Arc<[usize]>,
+    pub rows: Vec<Bytes>,
+}
+
+impl StoredRows {
+    fn values(&self) -> Result<VecDeque<Vec<Datum>>, Report> {
+        let values = |row: &Bytes| {
+            let stored = decode_row(&self.types, &self.missing, row).map_err(|error| error.report())?;
+            Ok(self.outputs.iter().map(|at| stored[*at].clone()).collect())
+        };
+        self.rows.iter().map(values).collect()
+    }
+}
+
+/// The rows of a result as values, one after the other.
+pub struct RowReader {
+    types: Vec<SqlType>,
+    read: VecDeque<Vec<Datum>>,
+    rest: Option<ResultStream>,
+}
+
+impl RowReader {
+    /// Of rows with these columns.
+    pub fn new(rows: Rows, columns: &[OutputColumn]) -> Result<Self, Report> {
+        let types = columns.iter().map(|column| column.ty).collect();
+        let (read, rest) = match rows {
+            Rows::Values(rows) => (rows.into(), None),
+            Rows::Batches(rest) => (VecDeque::new(), Some(rest)),
+            Rows::Stored(stored) => (stored.values()?, None),
+        };
+        Ok(Self { types, read, rest })
+    }
+
+    /// The next row.
+    pub async fn next(&mut self) -> Result<Option<Vec<Datum>>, Report> {
+        loop {
+            if let Some(row) = self.read.pop_front() {
+                return Ok(Some(row));
+            }
+            let Some(rest) = &mut self.rest else { return Ok(None) };
+            let Some(batch) = rest.next().await else { return Ok(None) };
+            let mut rows = Vec::new();
+            batch_rows(&batch?, &self.types, &mut rows)?;
+            self.read = rows.into();
+        }
+    }
+}
+
+/// How CommandComplete words a result with rows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RowsTag {
+    /// `SELECT n`, n being the rows sent.
+    Select,
+    /// Another verb before the rows sent, such as `FETCH`.
+    Verb(&'static str),
+    /// Fixed, such as `INSERT 0 3` or `SHOW`.
+    Fixed(String),
+}
+
+/// What became of a statement.
+pub enum StatementResult {
+    Rows {
+        columns: Arc<[OutputColumn]>,
+        rows: Rows,
+        tag: RowsTag,
+    },
+    /// Done, with the command tag.
+    Command(String),
+    /// COPY … FROM STDIN: the wire feeds the data.
+    CopyIn(Box<crate::copy::copy_in::CopyIn>),
+    /// COPY … TO STDOUT: chunks of the data.
+    CopyOut(crate::copy::copy_out::CopyOut),
+    /// The empty statement.
+    Empty,
+}
+
+impl StatementResult {
+    /// Whether the statement still runs while its result is given out.
+    pub fn goes_on(&self) -> bool {
+        match self {
+            Self::Rows { rows: Rows::Batches(_), .. } | Self::CopyIn(_) | Self::CopyOut(_) => true,
+            Self::Rows { rows: Rows::Stored(_) | Rows::Values(_), .. } | Self::Command(_) | Self::Empty => false,
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Calls out of plans. A kernel asks the session's task, which runs the function in the open transaction, and waits for the answer; its thread's other
+//! work goes on elsewhere meanwhile.
+
+pub mod expression;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use common::datum::Datum;
+use common::error::Report;
+use common::interrupt::{self, Task};
+use common::sqlstate::SqlState;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::logical_expr::LogicalPlan;
+use functions::domains::checks_by_routines;
+use functions::routines::{Invocation, as_call};
+use query::context::StatementContext;
+use query::memory::Spool;
+use tokio::sync::{mpsc, oneshot};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::result::ResultStream;
+use crate::session::SessionState;
+
+/// Kernels of all sessions that wait at a time, each with a thread. More could leave none for the functions.
+const WAITING_MAX: usize = common::tasks::BLOCKING_THREADS_MAX * 4 / 5;
+
+static WAITING: AtomicUsize = AtomicUsize::new(0);
+
+/// A function that is to be run for some rows.
+pub struct Request {
+    invocation: Invocation,
+    rows: Vec<Vec<Datum>>,
+    answer: oneshot::Sender<Result<Vec<Datum>, Report>>,
+}
+
+/// The kernels' side.
+#[derive(Clone)]
+pub struct Caller(mpsc::Sender<Request>);
+
+struct Waiting;
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        WAITING.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Caller {
+    /// Has a function run, and waits.
+    pub fn call(&self, invocation: Invocation, rows: Vec<Vec<Datum>>) -> Result<Vec<Datum>, Report> {
+        let before = WAITING.fetch_add(1, Ordering::Relaxed);
+        let _waiting = Waiting;
+        if before >= WAITING_MAX {
+            return Err(Report::new(SqlState::INSUFFICIENT_RESOURCES, "too many function calls are running")
+                .with_detail(format!("The queries of all sessions may wait for {WAITING_MAX} user-defined functions at a time.")));
+        }
+        let (answer, answered) = oneshot::channel();
+        let request = Request { invocation, rows, answer };
+        let gone = || Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request");
+        txn::sequences::wait(async {
+            self.0.send(request).await.map_err(|_| gone())?;
+            answered.await.map_err(|_| gone())?
+        })
+    }
+}
+
+/// Makes ready for the calls of a plan; `None` when it has none.
+pub fn expected(session: &SessionState, plan: &LogicalPlan, context: &StatementContext) -> Option<mpsc::Receiver<Request>> {
+    let mut found = false;
+    let walked = plan.apply_with_subqueries(|node| {
+        node.apply_expressions(|expr| {
+            found |= checks_by_routines(expr);
+            expr.apply(|part| {
+                found |= as_call(part).is_some();
+                Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+            })
+        })
+    });
+    if walked.is_err() || !found {
+        return None;
+    }
+    let (sender, receiver) = mpsc::channel(1);
+    session.hosts.catalog.route_calls(context, Caller(sender));
+    Some(receiver)
+}
+
+/// Reads all batches of a plan while its calls are answered.
+pub async fn serve(session: &mut SessionState, batches: ResultStream, mut calls: mpsc::Receiver<Request>) -> Result<ResultStream, Report> {
+    let signal = interrupt::current();
+    let reading = async move {
+        match signal {
+            Some(signal) => Task::new(signal, Box::pin(Spool::collect(batches))).await?,
+            None => Spool::collect(batches).await,
+        }
+    };
+    let mut reading = AbortOnDropHandle::new(common::tasks::spawn("plan_with_calls", reading));
+    loop {
+        tokio::select! {
+            biased;
+            Some(request) = calls.recv() => {
+                let Request { invocation, rows, answer } = request;
+                let answers = Box::pin(run_for_rows(session, &invocation, rows)).await;
+                // Whoever has asked may have been given up.
+                let _ = answer.send(answers);
+            }
+            read = &mut reading => {
+                let batches = read.map_err(|error| Report::internal(format!("a plan with calls failed: {error}")))??;
+                return Ok(batches.into_stream());
+            }
+        }
+    }
+}
+
+/// Runs a function for the arguments of several rows.
+pub(crate) async fn run_for_rows(session: &mut SessionState, invocation: &Invocation, rows: Vec<Vec<Datum>>) -> Result<Vec<Datum>, Report> {
+    let host = Arc::clone(&session.hosts.routines);
+    let mut answers = Vec::with_capacity(rows.len());
+    for row in rows {
+        answers.push(host.call(session, invocation, row).await?);
+    }
+    Ok(answers)
+}

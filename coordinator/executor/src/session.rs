@@ -1,0 +1,195 @@
+//! What one client has: settings, prepared statements, a transaction.
+//!
+//! [`SessionState`] is state only: it knows nothing of messages, and does not dispatch statements. The files of this folder group its methods by subject.
+
+pub mod call_stack;
+pub mod definer;
+pub mod prepared_statements;
+pub mod roles;
+pub mod set_statement;
+pub mod settings;
+pub mod temporary_tables;
+pub mod transaction;
+
+use std::sync::Arc;
+
+use catalog::state::CatalogState;
+use common::error::Report;
+use common::ids::{Oid, Timestamp};
+use common::types::SqlType;
+use datafusion::physical_plan::ExecutionPlan;
+use functions::context::CatalogLookup;
+use parking_lot::Mutex;
+use schema::schema_view::SchemaView;
+use schema::settings::Settings;
+use schema::settings::scope::{SetByFunction, SettingsScope};
+use schema::write_set::RowEvent;
+use sql::parse::ParsedStatement;
+use txn::advisory_locks::SessionLocks;
+use txn::coordinator::{ConnectedSession, Coordinator};
+use txn::pending_notifications::Pending;
+use txn::schema_changes::SchemaChanges;
+use txn::sequences::{SequenceMemory, SequenceReader};
+use txn::transaction_block::TransactionBlock;
+use txn::transaction_numbers::TransactionNumbers;
+use types::object_names::{self, ObjectNames};
+
+use crate::constraints::foreign_keys::check::FoundKeys;
+use crate::cursors::Cursors;
+use crate::hosts::Hosts;
+use crate::prepared::Prepared;
+use crate::session::call_stack::CallStack;
+use crate::session::prepared_statements::PreparedStatements;
+use crate::triggers::firing::TransitionTables;
+use crate::triggers::{Assigned, ChangedRows};
+
+/// Where a plan that ran is left for whoever wants to tell of it.
+pub type ObservedPlan = Arc<Mutex<Option<Arc<dyn ExecutionPlan>>>>;
+
+/// A client's session.
+pub struct SessionState {
+    pub coordinator: Arc<Coordinator>,
+    pub connected: Arc<ConnectedSession>,
+    pub settings: Settings,
+    /// What `set_config` has set while a statement ran; the session takes it over before it does anything else.
+    pub set_by_functions: Arc<Mutex<Vec<SetByFunction>>>,
+    /// SQL PREPARE and the protocol's Parse share one name space, as in PostgreSQL.
+    pub prepared: PreparedStatements,
+    pub transaction: TransactionBlock,
+    pub cursors: Arc<Cursors>,
+    /// Its advisory locks.
+    pub locks: Arc<SessionLocks>,
+    /// What it notifies with the next commit.
+    pub notifications: Arc<Pending>,
+    /// What the end of the block, or of a savepoint, does to the settings.
+    pub settings_scope: SettingsScope,
+    /// The newest commit of this session: what `index_freshness = 'session'` must see.
+    pub last_commit: Timestamp,
+    /// When the message came that is carried out, or the first of a pipeline, in microseconds since 1970 UTC.
+    pub asked_micros: Option<i64>,
+    /// What the wire shall send before the next result: notices, and parameters that changed.
+    pub notices: Vec<Report>,
+    /// Who runs the statement wants its rows as batches: a client that takes them in parts may go on to take them by FETCH.
+    pub wants_batches: bool,
+    /// Where a statement that is being analyzed leaves the plan that it ran.
+    pub observed_plan: Option<ObservedPlan>,
+    /// What it has seen of sequences.
+    pub sequences: Arc<SequenceMemory>,
+    /// The transactions that had numbers.
+    pub numbers: Arc<TransactionNumbers>,
+    /// What the open transaction has changed in the schema.
+    pub schema_changes: Option<Arc<SchemaChanges>>,
+    /// Labels of enums that the open transaction has added.
+    pub new_labels: Vec<Oid>,
+    /// For each savepoint, how many of these changes came before it.
+    pub schema_marks: Vec<usize>,
+    /// What the running statement has noted of its rows.
+    pub statement: StatementState,
+    /// The tables that the trigger's function that runs has besides those of the catalog.
+    pub transition_tables: TransitionTables,
+    /// The schema of its temporary objects, once there was one.
+    pub temporary_schema: Option<Arc<str>>,
+    /// Whether the end of the transaction has something to do with temporary tables.
+    pub temporary_work: bool,
+    /// What functions that run have changed of it, the innermost last.
+    pub entered: Vec<definer::Entered>,
+    pub calls: CallStack,
+    pub hosts: Hosts,
+}
+
+/// What one statement notes of the rows that it writes, for constraints and triggers. A function that it calls starts with an empty one.
+#[derive(Default)]
+pub struct StatementState {
+    /// The rows that it wrote, as far as foreign keys and triggers must know of them.
+    pub row_events: Vec<RowEvent>,
+    /// The referenced rows that it has found.
+    pub found_keys: FoundKeys,
+    /// The columns that it assigns, for UPDATE OF triggers.
+    pub assigned: Assigned,
+    /// The rows that it has changed, for transition tables.
+    pub changed_rows: ChangedRows,
+    /// Set by TRUNCATE and table rewrites: no row is looked at for foreign keys or triggers.
+    pub ignores_row_events: bool,
+}
+
+impl SessionState {
+    /// A session for a client that was admitted.
+    pub fn new(coordinator: Arc<Coordinator>, connected: Arc<ConnectedSession>, settings: Settings, hosts: Hosts) -> Self {
+        Self {
+            locks: SessionLocks::new(&coordinator, &connected),
+            notifications: Arc::default(),
+            coordinator,
+            connected,
+            settings,
+            set_by_functions: Arc::default(),
+            prepared: PreparedStatements::default(),
+            transaction: TransactionBlock::default(),
+            cursors: Arc::default(),
+            settings_scope: SettingsScope::default(),
+            last_commit: Timestamp::MIN,
+            asked_micros: None,
+            notices: Vec::new(),
+            wants_batches: false,
+            observed_plan: None,
+            sequences: Arc::default(),
+            numbers: Arc::default(),
+            schema_changes: None,
+            new_labels: Vec::new(),
+            schema_marks: Vec::new(),
+            statement: StatementState::default(),
+            transition_tables: TransitionTables::default(),
+            temporary_schema: None,
+            temporary_work: false,
+            entered: Vec::new(),
+            calls: CallStack::default(),
+            hosts,
+        }
+    }
+
+    /// The catalog as this session's statements see it, with all that is computed once for each version.
+    pub fn view(&self) -> Arc<SchemaView> {
+        self.schema_changes.as_ref().map_or_else(|| self.connected.open_database.view(&self.coordinator), |changes| changes.view())
+    }
+
+    /// The catalog as this session's statements see it.
+    pub fn state(&self) -> Arc<CatalogState> {
+        Arc::clone(self.view().state())
+    }
+
+    /// When the client asked for what runs now: one time for all that its message makes the session do.
+    pub fn asked_at(&self) -> i64 {
+        self.asked_micros.unwrap_or_else(|| self.coordinator.clock.unix_micros())
+    }
+
+    /// Binds a statement; `declared` are the parameter types that the client gave.
+    pub fn prepare(&self, statement: &ParsedStatement, declared: Vec<Option<SqlType>>) -> Result<Arc<Prepared>, Report> {
+        self.refuse_in_failed_block(statement)?;
+        self.hosts.statements.prepare(self, statement, declared)
+    }
+
+    /// What answers the functions that read the catalog or the session, in a statement that was bound against `view`.
+    pub fn catalog_lookup(&self, view: &SchemaView) -> Arc<dyn CatalogLookup> {
+        self.hosts.catalog.lookup(self, view)
+    }
+
+    /// The sequences as a statement sees them.
+    pub fn sequence_reader(&self, state: &Arc<CatalogState>) -> SequenceReader {
+        SequenceReader { coordinator: Arc::clone(&self.coordinator), memory: Arc::clone(&self.sequences), state: Arc::clone(state) }
+    }
+
+    /// What tells the names of objects, if the texts of these types may have some.
+    pub fn object_names(&self, of: &[SqlType]) -> Option<Arc<dyn ObjectNames>> {
+        of.iter().any(|ty| object_names::are_in(*ty)).then(|| self.catalog_lookup(&self.view()) as _)
+    }
+
+    /// Types as the newest catalog version has them: an enum may have got labels, a row columns.
+    pub fn current_types(&self, types: &[SqlType]) -> Vec<SqlType> {
+        let view = self.view();
+        let current = |ty: &SqlType| {
+            let is_made = ty.scalar.is_made() || ty.alias.is_some();
+            let newest = if is_made { view.state().user_types().value_type(ty.oid()) } else { None };
+            newest.map_or(*ty, |newest| SqlType { typmod: ty.typmod, ..newest })
+        };
+        types.iter().map(current).collect()
+    }
+}

@@ -1,0 +1,95 @@
+//! The statements that a session has prepared, by name; the unnamed one of the protocol has an empty name.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::sqlstate::SqlState;
+use functions::resolve;
+use parking_lot::Mutex;
+use query::row_expression::RowExpression;
+use schema::target_table::check_parameters;
+use sqlparser::ast::{Expr, ObjectName};
+
+use crate::prepared::Prepared;
+use crate::session::SessionState;
+use crate::session::set_statement::name_of;
+
+/// One of them.
+#[derive(Clone)]
+pub struct PreparedStatement {
+    pub prepared: Arc<Prepared>,
+    pub created_micros: i64,
+    /// Made by PREPARE, not by a message of the protocol.
+    pub from_sql: bool,
+}
+
+/// All of them; `pg_prepared_statements` reads the same while a statement runs.
+#[derive(Clone, Default)]
+pub struct PreparedStatements(Arc<Mutex<HashMap<String, PreparedStatement>>>);
+
+impl PreparedStatements {
+    pub fn get(&self, name: &str) -> Option<Arc<Prepared>> {
+        self.0.lock().get(name).map(|statement| Arc::clone(&statement.prepared))
+    }
+
+    pub fn contains(&self, name: &str) -> bool {
+        self.0.lock().contains_key(name)
+    }
+
+    pub fn count(&self) -> usize {
+        self.0.lock().len()
+    }
+
+    pub fn insert(&self, name: String, statement: PreparedStatement) {
+        self.0.lock().insert(name, statement);
+    }
+
+    /// Whether there was one.
+    pub fn remove(&self, name: &str) -> bool {
+        self.0.lock().remove(name).is_some()
+    }
+
+    pub fn clear(&self) {
+        self.0.lock().clear();
+    }
+
+    /// Those with names, in their order.
+    pub fn named(&self) -> Vec<(String, PreparedStatement)> {
+        let all = self.0.lock();
+        let mut named: Vec<_> = all.iter().filter(|(name, _)| !name.is_empty()).map(|(name, s)| (name.clone(), s.clone())).collect();
+        named.sort_by(|a, b| a.0.cmp(&b.0));
+        named
+    }
+}
+
+pub fn prepared_name(name: &ObjectName) -> String {
+    name.0.last().and_then(|p| p.as_ident()).map(name_of).unwrap_or_default()
+}
+
+/// What EXECUTE names, and the values of its parameters.
+pub fn prepared_with_values(session: &SessionState, name: &ObjectName, arguments: &[Expr]) -> Result<(Arc<Prepared>, Vec<Datum>), Report> {
+    let name = prepared_name(name);
+    let missing = || Report::new(SqlState::INVALID_SQL_STATEMENT_NAME, format!("prepared statement \"{name}\" does not exist"));
+    let prepared = session.prepared.get(&name).ok_or_else(missing)?;
+    let types = session.current_types(&prepared.bound.parameters);
+    if types.len() != arguments.len() && !types.is_empty() {
+        return Err(Report::new(SqlState::SYNTAX_ERROR, format!("wrong number of parameters for prepared statement \"{name}\""))
+            .with_detail(format!("Expected {} parameters but got {}.", types.len(), arguments.len())));
+    }
+    let settings = session.expression_settings();
+    let mut values = Vec::with_capacity(types.len());
+    for (number, (tree, ty)) in (1..).zip(arguments.iter().zip(&types)) {
+        let bound = sql::bind_parameter_value(&tree.to_string(), number, *ty, &settings).map_err(|e| e.report())?;
+        values.push(match resolve::constant(&bound.expr, *ty) {
+            Some(value) => value,
+            None => RowExpression::compile(&bound.expr, &[], &[], *ty, &settings)?.evaluate(&[], &[])?,
+        });
+    }
+    check_parameters(&types, &values, || settings)?;
+    Ok((prepared, values))
+}
+
+/// Statements that a session may hold prepared.
+pub const PREPARED_MAX: usize = 10_000;

@@ -1,0 +1,104 @@
+//! A session's settings as its statements see and change them.
+
+use std::sync::Arc;
+
+use common::error::Report;
+use functions::context::SessionSettings;
+use schema::isolation::Modes;
+use schema::settings::Settings;
+use types::format_settings::FormatSettings;
+
+use crate::session::{SessionState, definer};
+use crate::transaction_control;
+
+impl SessionState {
+    /// How texts of values are read: `now` and `today` are of the transaction's time.
+    pub fn input_format(&self) -> FormatSettings {
+        let transaction_micros = self.transaction.began_micros().unwrap_or_else(|| self.asked_at());
+        FormatSettings { transaction_micros, ..*self.settings.format() }
+    }
+
+    /// The settings that expressions read, for a statement that begins now.
+    pub fn expression_settings(&self) -> SessionSettings {
+        let asked = self.asked_at();
+        let transaction_micros = self.transaction.began_micros().unwrap_or(asked);
+        // A block begins when its first statement runs, a little after the client has asked.
+        let now = asked.max(transaction_micros);
+        let settings = self.settings.for_expressions(self.connected.pid, transaction_micros, now);
+        let view = self.view();
+        let (search_path, barred_schemas) = view.open_schemas(self.role(), &settings.search_path);
+        SessionSettings {
+            search_path,
+            barred_schemas,
+            types: Arc::clone(view.state().user_types()),
+            routines: Arc::clone(view.routines()),
+            temporary_schema: self.temporary_schema.clone(),
+            new_labels: self.new_labels.as_slice().into(),
+            trigger_depth: self.calls.trigger_depth,
+            ..settings
+        }
+    }
+
+    /// Takes over what functions have set. What is local to a transaction has ended with a statement that was one by itself.
+    pub fn take_over_settings(&mut self) {
+        if !self.calls.is_running() {
+            self.calls.steps.clear();
+            definer::leave_all(self);
+        }
+        let changes = std::mem::take(&mut *self.set_by_functions.lock());
+        for change in changes {
+            let is_over = change.is_local && !self.settings_scope.is_open();
+            if matches!(change.name.as_str(), "role" | "session_authorization") {
+                if !is_over && let Some(done) = self.set_roles_by_name(change.is_local, &change.name, Some(&change.value)) {
+                    self.notices.extend(done.err());
+                }
+                continue;
+            }
+            if change.name.starts_with("transaction_")
+                && let Some(done) = transaction_control::set_mode_by_name(self, &change.name, &change.value)
+            {
+                self.notices.extend(done.err());
+                continue;
+            }
+            if is_over {
+                self.settings.know(&change.name);
+                continue;
+            }
+            // The function has checked it.
+            if let Err(report) = self.change_settings(change.is_local, |settings| settings.set(&change.name, &change.value)) {
+                self.notices.push(report);
+            }
+        }
+    }
+
+    /// The settings with those that follow the transaction.
+    pub fn shown_settings(&self) -> Settings {
+        let mut settings = self.settings.clone();
+        if self.modes() == Modes::default() {
+            return settings;
+        }
+        for name in ["transaction_isolation", "transaction_read_only", "transaction_deferrable"] {
+            // A value that is shown is one that can be set.
+            let _ = self.show(name).and_then(|value| settings.set(name, &value));
+        }
+        settings
+    }
+
+    /// Changes settings, for the session or (`local`) for what is left of the block.
+    pub fn change_settings(&mut self, local: bool, change: impl Fn(&mut Settings) -> Result<(), Report>) -> Result<(), Report> {
+        let own = local.then(|| definer::own_settings(self));
+        self.settings_scope.change(&mut self.settings, own, change)
+    }
+
+    /// The value that SHOW prints.
+    pub fn show(&self, name: &str) -> Result<String, Report> {
+        let modes = self.modes();
+        let on_off = |on: bool| Ok(if on { "on" } else { "off" }.to_owned());
+        match name.to_ascii_lowercase().as_str() {
+            "transaction_isolation" => Ok(modes.isolation.name().to_owned()),
+            "transaction_read_only" => on_off(modes.read_only),
+            "transaction_deferrable" => on_off(modes.deferrable),
+            _ => self.settings.show(name),
+        }
+    }
+}

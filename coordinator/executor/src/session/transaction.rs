@@ -1,0 +1,243 @@
+//! A session's transaction: commit, rollback, savepoints, writes, and the notifications that go with them.
+
+use std::sync::Arc;
+
+use common::error::Report;
+use common::ids::{CatalogVersion, Timestamp};
+use common::sqlstate::SqlState;
+use rpc::worker_api::{LockWait, ReadAt, Reading, WaitLimit};
+use schema::isolation::Modes;
+use schema::write_set::WriteSet;
+use sql::parse::ParsedStatement;
+use txn::pending_notifications::Work;
+use txn::schema_changes::SchemaChanges;
+use txn::transaction::{Committed, commit_statement};
+use txn::transaction_block::commit_taken;
+
+use crate::constraints::foreign_keys::check::run_deferred;
+use crate::session::SessionState;
+use crate::transaction_control;
+
+impl SessionState {
+    /// Schema changes from here on belong to the open transaction.
+    pub async fn begin_schema_changes(&mut self) -> Result<(), Report> {
+        let coordinator = Arc::clone(&self.coordinator);
+        if self.schema_changes.is_none()
+            && let Some(transaction) = self.transaction.transaction(&coordinator).await?
+        {
+            self.schema_changes = Some(Arc::new(SchemaChanges::new(&coordinator, &self.connected.open_database, transaction.id())));
+        }
+        Ok(())
+    }
+
+    /// Commits the open transaction, its rows and its schema changes together; the time of the rows' commit, if there were any.
+    pub async fn commit(&mut self) -> Result<Option<Timestamp>, Report> {
+        if self.transaction.has_deferred()
+            && let Err(error) = run_deferred(self, None).await
+        {
+            self.rollback().await;
+            return Err(error);
+        }
+        let version = self.coordinator.cache.current().version();
+        self.schema_marks.clear();
+        self.new_labels.clear();
+        let notifications = self.notifications.take();
+        if let Some(work) = &notifications
+            && let Err(error) = work.prepare(&self.coordinator, self.connected.pid, self.connected.database_oid())
+        {
+            self.rollback().await;
+            return Err(error);
+        }
+        let at = match (self.schema_changes.take(), notifications) {
+            (None, None) => self.transaction.commit(version).await,
+            (changes, notifications) => self.commit_with(changes, notifications, version).await,
+        }?;
+        if self.temporary_work {
+            Arc::clone(&self.hosts.statements).after_commit(self).await?;
+        }
+        Ok(at)
+    }
+
+    async fn commit_with(
+        &mut self,
+        changes: Option<Arc<SchemaChanges>>,
+        notifications: Option<Work>,
+        version: CatalogVersion,
+    ) -> Result<Option<Timestamp>, Report> {
+        let changes = changes.map(|changes| (changes.settled(&self.sequences), changes));
+        let transaction = self.transaction.take();
+        let (coordinator, pid, database) = (Arc::clone(&self.coordinator), self.connected.pid, self.connected.database_oid());
+        txn::commit_phase::begin();
+        // Once begun it is brought to its end, whether or not the client is still there.
+        let committing = common::tasks::spawn("commit_with", async move {
+            let committed = match changes {
+                Some((made, changes)) => changes.commit(transaction, made).await,
+                None => commit_taken(transaction, version).await,
+            };
+            if let Some(notifications) = notifications {
+                notifications.settle(&coordinator, pid, database, committed.is_ok()).await;
+            }
+            committed
+        });
+        committing.await.map_err(|error| Report::internal(format!("a commit failed: {error}")))?
+    }
+
+    /// A savepoint: schema changes from here on can be undone alone.
+    pub fn mark_schema(&mut self) {
+        self.schema_marks.push(self.schema_changes.as_ref().map_or(0, |changes| changes.len()));
+    }
+
+    /// Undoes the schema changes that came after a savepoint, which stays.
+    pub async fn roll_back_schema_to(&mut self, place: usize) -> Result<(), Report> {
+        self.schema_marks.truncate(place + 1);
+        match (&self.schema_changes, self.schema_marks.last()) {
+            (Some(changes), Some(length)) => Box::pin(changes.back_to(*length)).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// A savepoint of all that a transaction can undo; its place.
+    pub fn set_savepoint(&mut self, name: String) -> usize {
+        self.take_over_settings();
+        self.transaction.set_savepoint(name);
+        self.locks.set_savepoint();
+        self.notifications.set_savepoint();
+        self.mark_schema();
+        self.settings_scope.begin();
+        self.transaction.savepoints().saturating_sub(1)
+    }
+
+    /// Goes back to a savepoint, which stays.
+    pub async fn roll_back_to_savepoint(&mut self, place: usize) -> Result<(), Report> {
+        self.take_over_settings();
+        self.transaction.roll_back_to(place).await?;
+        self.locks.roll_back_to(place).await?;
+        self.notifications.roll_back_to(place);
+        self.roll_back_schema_to(place).await?;
+        self.settings_scope.roll_back_to(place, &mut self.settings);
+        self.cursors.roll_back_to(place);
+        Ok(())
+    }
+
+    /// Forgets a savepoint; what was done since stays.
+    pub fn release_savepoint(&mut self, place: usize) {
+        self.transaction.release(place);
+        self.locks.release(place);
+        self.notifications.release(place);
+        self.schema_marks.truncate(place);
+        self.settings_scope.release(place);
+        self.cursors.release(place);
+    }
+
+    /// Ends the open transaction without its work.
+    pub async fn rollback(&mut self) {
+        self.schema_marks.clear();
+        self.new_labels.clear();
+        self.temporary_work = false;
+        self.notifications.take();
+        self.transaction.rollback().await;
+        if let Some(changes) = self.schema_changes.take() {
+            Box::pin(changes.discard()).await;
+            self.sequences.forget_own();
+        }
+    }
+
+    /// Opens a block, unless there is one; answers whether it did.
+    pub fn open_block(&mut self, implicit: bool) -> bool {
+        let now = self.coordinator.clock.unix_micros();
+        let opened = self.transaction.open(now, implicit, self.settings.default_modes());
+        if opened {
+            self.settings_scope.begin();
+        }
+        opened
+    }
+
+    /// The modes of the transaction, or those that the next one will have.
+    pub fn modes(&self) -> Modes {
+        let modes = self.transaction.modes().unwrap_or_else(|| self.settings.default_modes());
+        Modes { read_only: modes.read_only || (!self.entered.is_empty() && self.settings.is_read_only_by_function()), ..modes }
+    }
+
+    /// Lets go of the advisory locks of a transaction that has ended.
+    pub async fn end_transaction_locks(&mut self) {
+        if !self.transaction.keeps_locks()
+            && let Err(error) = self.locks.end_transaction().await
+        {
+            tracing::warn!(%error, "advisory locks of a transaction stay until the session ends");
+        }
+        self.notices.extend(self.locks.take_warnings());
+    }
+
+    /// 25P02 for anything but the end of a block that has failed.
+    pub fn refuse_in_failed_block(&self, statement: &ParsedStatement) -> Result<(), Report> {
+        if !self.transaction.is_failed() || transaction_control::ends_block(statement) {
+            return Ok(());
+        }
+        Err(Report::new(
+            SqlState::IN_FAILED_SQL_TRANSACTION,
+            "current transaction is aborted, commands ignored until end of transaction block",
+        ))
+    }
+
+    /// A statement has failed: an open block takes nothing more, and by itself it leaves nothing.
+    pub fn statement_failed(&mut self) {
+        self.transaction.statement_failed();
+        if !self.settings_scope.is_open() {
+            self.set_by_functions.lock().clear();
+        }
+    }
+
+    /// The end of a statement that is in no block.
+    pub async fn end_notifications_alone(&mut self) -> Result<(), Report> {
+        if self.transaction.is_begun() { Ok(()) } else { self.end_notifications(true).await }
+    }
+
+    /// The end of statements that were in no block: what they have notified goes out, unless one has failed.
+    pub async fn end_notifications(&mut self, succeeded: bool) -> Result<(), Report> {
+        let Some(work) = self.notifications.take().filter(|_| succeeded) else { return Ok(()) };
+        let (coordinator, pid, database) = (Arc::clone(&self.coordinator), self.connected.pid, self.connected.database_oid());
+        work.prepare(&coordinator, pid, database)?;
+        let settling = common::tasks::spawn("notify", async move { work.settle(&coordinator, pid, database, true).await });
+        settling.await.map_err(|error| Report::internal(format!("notifications were not handed out: {error}")))
+    }
+
+    /// How long this session waits for locks.
+    pub fn lock_wait(&self) -> LockWait {
+        let millis = |limit: std::time::Duration| u32::try_from(limit.as_millis()).unwrap_or(u32::MAX);
+        let timeouts = self.settings.timeouts();
+        LockWait {
+            limit: timeouts.lock.map_or(WaitLimit::Forever, |limit| WaitLimit::Millis(millis(limit))),
+            session: self.connected.pid,
+            deadlock_ms: timeouts.deadlock.map_or(LockWait::DEADLOCK_MS, millis),
+        }
+    }
+
+    /// What the reads of a statement that begins now carry.
+    pub fn reading(&self, catalog_version: CatalogVersion, at: ReadAt) -> Reading {
+        self.transaction.reading(catalog_version, at, self.lock_wait())
+    }
+
+    /// Writes a statement's rows.
+    pub async fn write(
+        &mut self,
+        version: CatalogVersion,
+        writes: &mut WriteSet,
+        wait: LockWait,
+    ) -> Result<Option<schema::write_set::Refusal>, Report> {
+        let coordinator = Arc::clone(&self.coordinator);
+        let mut events = writes.take_events();
+        if !self.statement.ignores_row_events {
+            self.statement.row_events.append(&mut events);
+        }
+        if let Some(transaction) = self.transaction.transaction(&coordinator).await? {
+            return transaction.write(version, writes, wait).await;
+        }
+        match commit_statement(&coordinator, version, writes, wait).await? {
+            Committed::At(at) => {
+                self.last_commit = self.last_commit.max(at);
+                Ok(None)
+            }
+            Committed::Refused(refusal) => Ok(Some(refusal)),
+        }
+    }
+}

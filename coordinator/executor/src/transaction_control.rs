@@ -1,0 +1,295 @@
+//! BEGIN, COMMIT, ROLLBACK, SAVEPOINT, and what SET says of transactions.
+
+pub mod import_snapshot;
+
+use common::error::Report;
+use common::sqlstate::SqlState;
+use schema::isolation::{Isolation, Modes, NewModes};
+use sql::bound::{BoundCursor, BoundStatement};
+use sql::parse::{ParsedStatement, Syntax};
+use sql::transaction_syntax::TwoPhase;
+use sqlparser::ast::{Ident, Set, Statement, TransactionAccessMode, TransactionIsolationLevel, TransactionMode};
+
+use crate::prepared::Prepared;
+use crate::result::StatementResult;
+use crate::session::SessionState;
+
+/// What a statement is to the transaction that it runs in.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StatementKind {
+    /// It reads or writes.
+    Query,
+    /// It concerns the session or the transaction alone.
+    Control,
+}
+
+impl StatementKind {
+    /// The kind of a statement.
+    pub fn of(statement: &BoundStatement) -> Self {
+        let BoundStatement::Utility(tree) = statement else {
+            return match statement {
+                // The statements inside of it count.
+                BoundStatement::Empty
+                | BoundStatement::Database(_)
+                | BoundStatement::Maintenance(_)
+                | BoundStatement::TwoPhase(_)
+                | BoundStatement::Routine(_)
+                | BoundStatement::Call(_) => Self::Control,
+                BoundStatement::Cursor(cursor) if !matches!(cursor.as_ref(), BoundCursor::Declare(_)) => Self::Control,
+                _ => Self::Query,
+            };
+        };
+        match tree.as_ref() {
+            Statement::StartTransaction { .. }
+            | Statement::Commit { .. }
+            | Statement::Rollback { .. }
+            | Statement::Savepoint { .. }
+            | Statement::ReleaseSavepoint { .. }
+            | Statement::Set(_)
+            | Statement::Reset(_)
+            | Statement::ShowVariable { .. }
+            | Statement::Discard { .. }
+            | Statement::Prepare { .. }
+            | Statement::Deallocate { .. }
+            // A snapshot that is taken behind it sees what it has waited for.
+            | Statement::Lock(_)
+            | Statement::LISTEN { .. }
+            | Statement::UNLISTEN { .. }
+            | Statement::NOTIFY { .. }
+            // What it executes counts.
+            | Statement::Execute { .. } => Self::Control,
+            _ => Self::Query,
+        }
+    }
+
+    /// Whether it reads or writes.
+    pub fn queries(self) -> bool {
+        self == Self::Query
+    }
+}
+
+/// Whether a failed block takes a statement: what ends the block or goes back to a savepoint, and nothing at all.
+pub fn ends_block(statement: &ParsedStatement) -> bool {
+    match &statement.syntax {
+        Syntax::Statement(tree) => matches!(tree.as_ref(), Statement::Commit { .. } | Statement::Rollback { .. }),
+        Syntax::Empty | Syntax::TwoPhase(TwoPhase::Prepare) => true,
+        Syntax::Maintenance(_) | Syntax::Object(_) | Syntax::Cursor(_) | Syntax::Routine(_) | Syntax::Database(_) | Syntax::TwoPhase(_) => {
+            false
+        }
+    }
+}
+
+/// Runs one of these; `None` when the statement is something else.
+pub async fn execute(session: &mut SessionState, prepared: &Prepared, tree: &Statement) -> Result<Option<StatementResult>, Report> {
+    let deferrable = prepared.statement.deferrable;
+    match tree {
+        Statement::StartTransaction { modes, begin: is_begin, .. } => begin(session, new_modes(modes, deferrable)?, *is_begin).map(Some),
+        Statement::Commit { chain, .. } => end(session, true, *chain).await.map(Some),
+        Statement::Rollback { chain, savepoint: None } => end(session, false, *chain).await.map(Some),
+        Statement::Rollback { savepoint: Some(name), .. } => {
+            require_block(session, "ROLLBACK TO SAVEPOINT")?;
+            let place = session.transaction.savepoint(&name_of(name))?;
+            session.roll_back_to_savepoint(place).await?;
+            command("ROLLBACK")
+        }
+        Statement::Set(Set::SetTransaction { snapshot: Some(identifier), .. }) => {
+            let identifier = identifier.clone().into_string().unwrap_or_else(|| identifier.to_string());
+            Box::pin(import_snapshot::import(session, &identifier)).await?;
+            command("SET")
+        }
+        Statement::Savepoint { name } => {
+            require_block(session, "SAVEPOINT")?;
+            session.set_savepoint(name_of(name));
+            command("SAVEPOINT")
+        }
+        Statement::ReleaseSavepoint { name } => {
+            require_block(session, "RELEASE SAVEPOINT")?;
+            let place = session.transaction.savepoint(&name_of(name))?;
+            session.release_savepoint(place);
+            command("RELEASE")
+        }
+        _ => Ok(None),
+    }
+}
+
+fn command(tag: &str) -> Result<Option<StatementResult>, Report> {
+    Ok(Some(StatementResult::Command(tag.to_owned())))
+}
+
+fn name_of(ident: &Ident) -> String {
+    if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_ascii_lowercase() }
+}
+
+fn require_block(session: &SessionState, what: &str) -> Result<(), Report> {
+    if session.transaction.is_explicit() {
+        return Ok(());
+    }
+    Err(Report::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, format!("{what} can only be used in transaction blocks")))
+}
+
+/// The modes that a list names; of several of a kind, the last one.
+fn new_modes(modes: &[TransactionMode], deferrable: Option<bool>) -> Result<NewModes, Report> {
+    let mut new = NewModes { deferrable, ..NewModes::default() };
+    for mode in modes {
+        match mode {
+            TransactionMode::AccessMode(access) => new.read_only = Some(*access == TransactionAccessMode::ReadOnly),
+            TransactionMode::IsolationLevel(level) => {
+                new.isolation = Some(match level {
+                    TransactionIsolationLevel::ReadUncommitted => Isolation::ReadUncommitted,
+                    TransactionIsolationLevel::ReadCommitted => Isolation::ReadCommitted,
+                    TransactionIsolationLevel::RepeatableRead => Isolation::RepeatableRead,
+                    TransactionIsolationLevel::Serializable => Isolation::Serializable,
+                    TransactionIsolationLevel::Snapshot => return Err(Report::unsupported("isolation level SNAPSHOT")),
+                });
+            }
+        }
+    }
+    Ok(new)
+}
+
+fn begin(session: &mut SessionState, modes: NewModes, is_begin: bool) -> Result<StatementResult, Report> {
+    if session.transaction.is_explicit() {
+        session.notices.push(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, "there is already a transaction in progress"));
+    }
+    session.open_block(false);
+    session.transaction.make_explicit();
+    session.transaction.set_modes(modes)?;
+    Ok(StatementResult::Command(if is_begin { "BEGIN" } else { "START TRANSACTION" }.into()))
+}
+
+/// SET TRANSACTION, and SET SESSION CHARACTERISTICS AS TRANSACTION.
+pub fn set_modes(session: &mut SessionState, modes: &[TransactionMode], deferrable: Option<bool>, for_session: bool) -> Result<(), Report> {
+    let new = new_modes(modes, deferrable)?;
+    if !for_session {
+        if !session.transaction.is_begun() {
+            session
+                .notices
+                .push(Report::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, "SET TRANSACTION can only be used in transaction blocks"));
+            return Ok(());
+        }
+        return session.transaction.set_modes(new);
+    }
+    let on_off = |on: bool| if on { "on" } else { "off" };
+    session.change_settings(false, |settings| {
+        if let Some(isolation) = new.isolation {
+            settings.set("default_transaction_isolation", isolation.name())?;
+        }
+        if let Some(read_only) = new.read_only {
+            settings.set("default_transaction_read_only", on_off(read_only))?;
+        }
+        if let Some(deferrable) = new.deferrable {
+            settings.set("default_transaction_deferrable", on_off(deferrable))?;
+        }
+        Ok(())
+    })
+}
+
+/// SET of one of the settings that are the transaction's modes; `None` for any other.
+pub fn set_mode_by_name(session: &mut SessionState, name: &str, value: &str) -> Option<Result<(), Report>> {
+    let mut new = NewModes::default();
+    // The value is checked as any setting's.
+    let mut checked = session.settings.clone();
+    let value = match name {
+        "transaction_isolation" | "transaction_read_only" | "transaction_deferrable" => match checked.set(name, value) {
+            Ok(()) => checked.show(name).unwrap_or_default(),
+            Err(error) => return Some(Err(error)),
+        },
+        _ => return None,
+    };
+    match name {
+        "transaction_isolation" => new.isolation = Isolation::named(&value),
+        "transaction_read_only" => new.read_only = Some(value == "on"),
+        _ => new.deferrable = Some(value == "on"),
+    }
+    Some(session.transaction.set_modes(new))
+}
+
+async fn end(session: &mut SessionState, commit: bool, chain: bool) -> Result<StatementResult, Report> {
+    let name = if commit { "COMMIT" } else { "ROLLBACK" };
+    if chain {
+        require_block(session, &format!("{name} AND CHAIN"))?;
+    } else if !session.transaction.is_explicit() {
+        session.notices.push(Report::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, "there is no transaction in progress"));
+    }
+    // A block that has failed has lost its modes, as in PostgreSQL.
+    let modes = if session.transaction.is_failed() { session.settings.default_modes() } else { session.modes() };
+    let committed = end_block(session, commit).await?;
+    if chain {
+        chain_block(session, modes)?;
+    }
+    Ok(StatementResult::Command(if committed { "COMMIT" } else { "ROLLBACK" }.into()))
+}
+
+/// Two-phase commit by the client, as PostgreSQL answers it with `max_prepared_transactions = 0`, its default: no transaction outlives its session.
+pub async fn execute_two_phase(session: &mut SessionState, statement: &TwoPhase) -> Result<StatementResult, Report> {
+    match statement {
+        TwoPhase::Prepare => {
+            let had_work = session.transaction.is_explicit() && !session.transaction.is_failed();
+            end(session, false, false).await?;
+            if had_work {
+                return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "prepared transactions are disabled")
+                    .with_hint("Set max_prepared_transactions to a nonzero value."));
+            }
+            Ok(StatementResult::Command("ROLLBACK".to_owned()))
+        }
+        TwoPhase::End { commits, .. } if session.transaction.is_begun() => {
+            let verb = if *commits { "COMMIT" } else { "ROLLBACK" };
+            Err(Report::new(SqlState::ACTIVE_SQL_TRANSACTION, format!("{verb} PREPARED cannot run inside a transaction block")))
+        }
+        TwoPhase::End { name, .. } => {
+            Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("prepared transaction with identifier \"{name}\" does not exist")))
+        }
+    }
+}
+
+/// The next block of AND CHAIN, with the modes of the last.
+fn chain_block(session: &mut SessionState, modes: Modes) -> Result<(), Report> {
+    session.open_block(false);
+    session.transaction.set_modes(modes.into())
+}
+
+/// Ends the block; answers whether its work is committed.
+async fn end_block(session: &mut SessionState, commit: bool) -> Result<bool, Report> {
+    let commit = commit && !session.transaction.is_failed();
+    let began = session.transaction.began_micros();
+    let result = if commit {
+        match session.cursors.hold().await {
+            Ok(()) => session.commit().await,
+            Err(error) => {
+                session.rollback().await;
+                Err(error)
+            }
+        }
+    } else {
+        session.rollback().await;
+        Ok(None)
+    };
+    session.connected.exported_snapshots.lock().clear();
+    session.take_over_settings();
+    session.settings_scope.end(commit && result.is_ok(), &mut session.settings);
+    session.cursors.end_block(commit && result.is_ok());
+    session.end_transaction_locks().await;
+    if let Some(began) = began.filter(|_| !commit || result.is_err()) {
+        session.numbers.roll_back(began);
+    }
+    if let Some(at) = result? {
+        session.last_commit = session.last_commit.max(at);
+    }
+    Ok(commit)
+}
+
+/// COMMIT and ROLLBACK inside of a statement that is a block by itself: the next block follows at once.
+pub async fn next_implicit(session: &mut SessionState, commit: bool, chain: bool) -> Result<(), Report> {
+    let modes = session.modes();
+    end_block(session, commit).await?;
+    session.open_block(true);
+    if chain { session.transaction.set_modes(modes.into()) } else { Ok(()) }
+}
+
+/// Ends the implicit block of a simple query, a pipeline or a statement.
+pub async fn end_implicit(session: &mut SessionState, succeeded: bool) -> Result<(), Report> {
+    if !session.transaction.is_explicit() && session.transaction.is_begun() {
+        end_block(session, succeeded).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,47 @@
+//! One call of a trigger's function, and the transition tables that it can read.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use catalog::objects::View;
+use catalog::triggers::Trigger;
+use common::composites::RowType;
+use common::datum::Datum;
+use common::ids::Oid;
+use datafusion::logical_expr::TableSource;
+use schema::target_table::TargetTable;
+
+/// The tables of REFERENCING while a trigger's function runs.
+#[derive(Clone, Default)]
+pub struct TransitionTables {
+    /// The type of their rows, by name.
+    pub rows: HashMap<String, RowType>,
+    /// The rows, as plans name them.
+    pub sources: HashMap<String, Arc<dyn TableSource>>,
+}
+
+/// What a trigger belongs to.
+#[derive(Clone, Copy)]
+pub struct Relation<'a> {
+    pub oid: Oid,
+    pub name: &'a str,
+    pub schema: &'a str,
+    pub view: Option<&'a View>,
+}
+
+impl<'a> Relation<'a> {
+    pub fn of(target: &'a TargetTable) -> Self {
+        Self { oid: target.table.oid, name: &target.table.name, schema: &target.schema_name, view: None }
+    }
+}
+
+/// One call of a trigger's function.
+pub struct Firing<'a> {
+    pub trigger: &'a Trigger,
+    pub relation: Relation<'a>,
+    /// `INSERT`, `UPDATE`, `DELETE` or `TRUNCATE`.
+    pub operation: &'static str,
+    /// Visible rows.
+    pub old: Option<&'a [Datum]>,
+    pub new: Option<&'a [Datum]>,
+}

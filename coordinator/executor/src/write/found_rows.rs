@@ -1,0 +1,204 @@
+//! The rows that an UPDATE, DELETE or MERGE changes, from the plan that finds them until they are written.
+//!
+//! All rows are locked before any is written. In between, only their keys must stay in memory: the values from the plan and the old rows from
+//! their owners go to files when the budget has no room for them.
+
+use std::ops::Range;
+use std::vec::IntoIter;
+
+use arrow::array::{AsArray, BooleanArray, RecordBatch};
+use arrow::compute::filter_record_batch;
+use arrow::datatypes::UInt64Type;
+use bytes::Bytes;
+use common::columns;
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::ids::{Oid, Timestamp};
+use common::types::{Scalar, SqlType};
+use query::memory::{Extent, Reservation, SpillFile, Spool};
+use rpc::worker_api::{LockMode, LockWait, LockedRow};
+use schema::target_tree::TargetTree;
+use txn::transaction::Transaction;
+
+use crate::locks::lock_rows::lock_each_tree_row;
+use crate::read::select::batch_rows;
+
+/// What stays in memory of each row beside its key: its table, the handle of the key, its version, and where its old values are.
+const ROW_BYTES: usize = 96;
+
+/// Rows that a plan has found.
+pub struct FoundRows {
+    /// The table and the key of each.
+    identities: Vec<(Oid, Bytes)>,
+    versions: Vec<Timestamp>,
+    values: Spool,
+    types: Vec<SqlType>,
+    memory: Reservation,
+}
+
+/// A row that was locked is not the one that the plan saw.
+pub struct Stale {
+    pub is_deleted: bool,
+}
+
+/// The table, key and version of a row of a plan that begins with them ([`sql::bound::ROW_IDENTITY`]). `None`: it is no row of the target, as an
+/// outer join may give.
+fn identity(batch: &RecordBatch, row: usize) -> Result<Option<(Oid, Bytes, Timestamp)>, Report> {
+    let cell = |at: usize, ty: Scalar| columns::cell(batch.column(at), row, ty.into()).map_err(|e| e.report());
+    // A MERGE has cast the version to a SQL type.
+    let version = match batch.column(1).as_primitive_opt::<UInt64Type>() {
+        Some(versions) => Datum::Int8(versions.value(row).cast_signed()),
+        None => cell(1, Scalar::Int8)?,
+    };
+    match (cell(0, Scalar::Bytea)?, version, cell(2, Scalar::Oid)?) {
+        (Datum::Null, ..) => Ok(None),
+        (Datum::Bytea(key), Datum::Int8(version), Datum::Oid(table)) => Ok(Some((Oid(table), key, Timestamp(version.cast_unsigned())))),
+        _ => Err(Report::internal("the plan of a statement does not identify its rows")),
+    }
+}
+
+/// These columns of the rows that `keep` names.
+pub fn selected(batch: &RecordBatch, keep: Vec<bool>, columns: Range<usize>) -> Result<RecordBatch, Report> {
+    let kept = batch.project(&columns.collect::<Vec<_>>()).and_then(|batch| filter_record_batch(&batch, &BooleanArray::from(keep)));
+    kept.map_err(|error| query::errors::report(&error.into()))
+}
+
+impl FoundRows {
+    /// None yet. Each will come with values of these types.
+    pub fn new(types: Vec<SqlType>) -> Self {
+        let memory = Reservation::new("the keys of the rows to change");
+        Self { identities: Vec::new(), versions: Vec::new(), values: Spool::default(), types, memory }
+    }
+
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.identities.is_empty()
+    }
+
+    /// Adds the rows of a batch that have an identity and that `wanted` (given the row's index, table and key) says yes to. Their values are the
+    /// columns from `values_at` on.
+    pub fn add(
+        &mut self,
+        batch: &RecordBatch,
+        values_at: usize,
+        mut wanted: impl FnMut(usize, Oid, &Bytes) -> Result<bool, Report>,
+    ) -> Result<(), Report> {
+        let (mut keep, mut bytes) = (vec![false; batch.num_rows()], 0);
+        for (row, is_kept) in keep.iter_mut().enumerate() {
+            common::interrupt::tick();
+            let Some((table, key, version)) = identity(batch, row)? else { continue };
+            if wanted(row, table, &key)? {
+                *is_kept = true;
+                bytes += ROW_BYTES + key.len();
+                self.identities.push((table, key));
+                self.versions.push(version);
+            }
+        }
+        self.memory.grow(bytes)?;
+        if bytes == 0 || self.types.is_empty() {
+            return Ok(());
+        }
+        self.values.push(selected(batch, keep, values_at..values_at + self.types.len())?)
+    }
+
+    /// Locks all of them. The locks stay when one is stale.
+    pub async fn lock(
+        self,
+        transaction: &mut Transaction,
+        targets: &TargetTree,
+        mode: LockMode,
+        wait: LockWait,
+    ) -> Result<Result<LockedRows, Stale>, Report> {
+        let mut old = vec![OldRow::Memory(Bytes::new()); self.identities.len()];
+        let (old_memory, mut file, mut stale) = (Reservation::spillable("the old rows"), SpillFile::default(), None);
+        let take = |at: usize, locked: LockedRow| {
+            match locked.found() {
+                Some(found) if found.version == self.versions[at] => {
+                    old[at] = match old_memory.grow(found.row.len()) {
+                        Ok(()) => OldRow::Memory(found.row),
+                        Err(_) => OldRow::File(file.append(&found.row)?),
+                    };
+                }
+                other => _ = stale.get_or_insert(Stale { is_deleted: other.is_none() }),
+            }
+            Ok(())
+        };
+        lock_each_tree_row(transaction, targets, &self.identities, (mode, wait), take).await?;
+        if let Some(stale) = stale {
+            return Ok(Err(stale));
+        }
+        Ok(Ok(LockedRows {
+            identities: self.identities.into_iter(),
+            old: old.into_iter(),
+            file,
+            values: SpooledRows::new(self.values, self.types),
+            _memory: [self.memory, old_memory],
+        }))
+    }
+}
+
+#[derive(Clone)]
+enum OldRow {
+    Memory(Bytes),
+    File(Extent),
+}
+
+/// Rows that are locked, and are as the plan saw them.
+pub struct LockedRows {
+    identities: IntoIter<(Oid, Bytes)>,
+    old: IntoIter<OldRow>,
+    file: SpillFile,
+    values: SpooledRows,
+    _memory: [Reservation; 2],
+}
+
+/// One of them.
+pub struct RowToChange {
+    /// The table that it is in.
+    pub table: Oid,
+    pub key: Bytes,
+    /// The stored row.
+    pub old: Bytes,
+    /// What the plan gave with it.
+    pub values: Vec<Datum>,
+}
+
+impl LockedRows {
+    /// The next row, in the plan's order.
+    pub fn next_row(&mut self) -> Result<Option<RowToChange>, Report> {
+        common::interrupt::tick();
+        let Some(((table, key), old)) = self.identities.next().zip(self.old.next()) else { return Ok(None) };
+        let old = match old {
+            OldRow::Memory(row) => row,
+            OldRow::File(extent) => self.file.read(extent)?.into(),
+        };
+        Ok(Some(RowToChange { table, key, old, values: self.values.next_row()?.unwrap_or_default() }))
+    }
+}
+
+/// The rows of a spool, as values.
+pub struct SpooledRows {
+    batches: Spool,
+    types: Vec<SqlType>,
+    read: IntoIter<Vec<Datum>>,
+}
+
+impl SpooledRows {
+    /// Of batches with columns of these types.
+    pub fn new(batches: Spool, types: Vec<SqlType>) -> Self {
+        Self { batches, types, read: IntoIter::default() }
+    }
+
+    /// The next row.
+    pub fn next_row(&mut self) -> Result<Option<Vec<Datum>>, Report> {
+        loop {
+            if let Some(row) = self.read.next() {
+                return Ok(Some(row));
+            }
+            let Some(batch) = self.batches.pop()? else { return Ok(None) };
+            let mut rows = Vec::new();
+            batch_rows(&batch, &self.types, &mut rows)?;
+            self.read = rows.into_iter();
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! INSERT: rows come from a plan (or a list of expressions), are checked, keyed, routed, and committed in one go; large ones flow to their owners as
+//! provisional writes and are committed at the end.
+
+use std::sync::Arc;
+
+use common::datum::Datum;
+use common::error::Report;
+use common::ids::{CatalogVersion, Oid};
+use common::sqlstate::SqlState;
+use common::types::SqlType;
+use futures::StreamExt;
+use schema::target_table::TargetTable;
+use schema::target_tree::TargetTree;
+use schema::write_set::{Refusal, WriteSet};
+use sql::bound::BoundInsert;
+use txn::transaction::{Committed, Transaction, WriteInFlight, commit_statement};
+
+use crate::constraints::foreign_keys;
+use crate::prepared::Prepared;
+use crate::read::local_rows::Given;
+use crate::read::select::{batch_rows, run_plan, statement_context};
+use crate::result::{Rows, RowsTag, StatementResult};
+use crate::session::SessionState;
+use crate::triggers::insert_row;
+use crate::write::on_conflict::{self, Proposed};
+use crate::write::returning::{Outcome, Returned, Returning};
+
+/// Writes that are kept before they flow to their owners.
+pub const WRITE_SET_BYTES_MAX: usize = 8 << 20;
+/// Row ids are taken from the oracle this many at a time.
+const ROW_IDS_AT_ONCE: u32 = 4_096;
+
+/// Numbers for the rows of tables without a primary key.
+#[derive(Default)]
+pub struct RowIds(std::ops::Range<u64>);
+
+impl RowIds {
+    /// The stored form and key of a visible row, with its row id where the table has one.
+    pub async fn stored(
+        &mut self,
+        session: &SessionState,
+        target: &TargetTable,
+        visible: Vec<Datum>,
+    ) -> Result<(bytes::Bytes, Vec<Datum>), Report> {
+        let row_id = match target.row_id {
+            Some(_) => Some(self.next(session).await?),
+            None => None,
+        };
+        let stored = target.stored(visible, row_id);
+        let key = target.key(&stored)?;
+        Ok((key, stored))
+    }
+
+    async fn next(&mut self, session: &SessionState) -> Result<i64, Report> {
+        if self.0.is_empty() {
+            // A statement of one row takes one; one that goes on takes many.
+            let count = if self.0.start == 0 { 1 } else { ROW_IDS_AT_ONCE };
+            let first = session.coordinator.catalog.timestamps(count).await?.0;
+            self.0 = first..first + u64::from(count);
+        }
+        let id = self.0.next().ok_or_else(|| Report::internal("no row id was given"))?;
+        i64::try_from(id).map_err(|_| Report::internal("row ids are used up"))
+    }
+}
+
+/// A row that was added.
+pub struct Added {
+    /// The table that it is in: the one named, or a partition of it.
+    pub table: Oid,
+    /// The columns of the named table.
+    pub row: Vec<Datum>,
+}
+
+impl Added {
+    /// What RETURNING is given beside the row ([`sql::bound::BoundReturning`]).
+    pub fn given(&self, targets: &TargetTree) -> Vec<Datum> {
+        if targets.is_divided() { vec![Datum::Oid(self.table.0)] } else { Vec::new() }
+    }
+}
+
+/// Adds a new row, with the columns of the named table, to where it belongs; `None`: a trigger has left it out.
+pub async fn add_row(
+    session: &mut SessionState,
+    targets: &TargetTree,
+    row_ids: &mut RowIds,
+    named: Vec<Datum>,
+    writes: &mut WriteSet,
+) -> Result<Option<Added>, Report> {
+    common::interrupt::tick();
+    let member = targets.route(&named, session.settings.format())?;
+    let target = &member.target;
+    let Some(mut visible) = insert_row(session, target, member.placed(named)).await? else { return Ok(None) };
+    target.generate(&mut visible)?;
+    target.check(&visible, session.settings.format())?;
+    let row = member.shown(visible.clone());
+    let (key, stored) = row_ids.stored(session, target, visible).await?;
+    target.add_insert(writes, key, &stored)?;
+    Ok(Some(Added { table: target.table.oid, row }))
+}
+
+/// The writing half of a statement that adds rows: INSERT and COPY.
+pub struct RowWriter {
+    targets: Arc<TargetTree>,
+    writes: WriteSet,
+    /// The statement's own transaction, once it has needed one outside a block.
+    own: Option<Transaction>,
+    /// What was sent last, while the next rows are made.
+    in_flight: Option<WriteInFlight>,
+    row_ids: RowIds,
+    /// Rows taken.
+    pub count: u64,
+}
+
+impl RowWriter {
+    /// A writer to a table.
+    pub fn new(targets: Arc<TargetTree>) -> Self {
+        Self { targets, writes: WriteSet::default(), own: None, in_flight: None, row_ids: RowIds::default(), count: 0 }
+    }
+
+    /// Adds a visible row ([`add_row`]); sends what has come together when it is much.
+    pub async fn add(&mut self, session: &mut SessionState, visible: Vec<Datum>) -> Result<Option<Added>, Report> {
+        let added = add_row(session, &self.targets, &mut self.row_ids, visible, &mut self.writes).await?;
+        self.count += u64::from(added.is_some());
+        if self.writes.bytes() >= WRITE_SET_BYTES_MAX {
+            self.send(session).await?;
+        }
+        Ok(added)
+    }
+
+    /// Waits for what was sent last.
+    async fn settle(&mut self, session: &SessionState) -> Result<(), Report> {
+        let Some(mut in_flight) = self.in_flight.take() else { return Ok(()) };
+        let refusal = in_flight.answer().await?;
+        self.refused(session, refusal)
+    }
+
+    async fn send(&mut self, session: &mut SessionState) -> Result<(), Report> {
+        self.settle(session).await?;
+        let (version, wait) = (self.targets.version(), session.lock_wait());
+        let coordinator = Arc::clone(&session.coordinator);
+        let transaction = match session.transaction.transaction(&coordinator).await? {
+            Some(transaction) => transaction,
+            None => {
+                if self.own.is_none() {
+                    self.own = Some(Transaction::begin(&coordinator).await?);
+                }
+                self.own.as_mut().expect("it was set above")
+            }
+        };
+        session.statement.row_events.append(&mut self.writes.take_events());
+        self.in_flight = Some(transaction.begin_write(version, &mut self.writes, wait));
+        foreign_keys::check::look_early(session).await
+    }
+
+    fn refused(&self, session: &SessionState, refusal: Option<Refusal>) -> Result<(), Report> {
+        let Some(refusal) = refusal else { return Ok(()) };
+        let report = self.targets.duplicate_error(&refusal, &session.state(), session.settings.format());
+        Err(report.unwrap_or_else(|| Report::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent update")))
+    }
+
+    /// Commits (outside a block) what was added.
+    pub async fn finish(mut self, session: &mut SessionState) -> Result<u64, Report> {
+        let (version, wait) = (self.targets.version(), session.lock_wait());
+        if session.transaction.is_open() {
+            self.send(session).await?;
+            self.settle(session).await?;
+            return Ok(self.count);
+        }
+        self.settle(session).await?;
+        let committed = match self.own.take() {
+            Some(own) => own.commit(version, &mut self.writes, wait).await?,
+            None => commit_statement(&session.coordinator, version, &mut self.writes, wait).await?,
+        };
+        match committed {
+            Committed::At(at) => session.last_commit = session.last_commit.max(at),
+            Committed::Refused(refusal) => self.refused(session, Some(refusal))?,
+        }
+        Ok(self.count)
+    }
+}
+
+/// Runs an INSERT.
+pub async fn execute(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    bound: &BoundInsert,
+    parameters: &[Datum],
+) -> Result<StatementResult, Report> {
+    let settings = session.expression_settings();
+    let targets = prepared.view.target_tree(bound.target, &bound.view_checks, &settings)?;
+    let target = Arc::clone(targets.root());
+    let types: Vec<SqlType> = target.visible.iter().map(|&at| target.row_types[at]).collect();
+    let parameter_types = &prepared.bound.parameters;
+    let returning =
+        bound.returning.as_ref().map(|r| Returning::compile_here(r, &types, parameter_types, session, &prepared.view)).transpose()?;
+    let context = statement_context(session, &prepared.view).await?;
+    let given = Given::new(Arc::clone(&context), parameter_types, parameters);
+    let mut source = run_plan(session, &context, &bound.source, parameter_types, parameters).await?;
+    let mut returned = Returned::new(returning.as_ref(), &given);
+    let Outcome { count, rows } = if let Some(on_conflict) = &bound.on_conflict {
+        let proposed = Proposed { target, on_conflict, types: &types, given: &given, settings: &settings, is_routed: false };
+        on_conflict::insert(session, &proposed, source, returned).await?
+    } else {
+        let mut writer = RowWriter::new(Arc::clone(&targets));
+        while let Some(batch) = source.next().await {
+            let mut rows = Vec::new();
+            batch_rows(&batch?, &types, &mut rows)?;
+            for visible in rows {
+                if let Some(added) = writer.add(session, visible).await? {
+                    returned.add(session, &added.row, &added.given(&targets)).await?;
+                }
+            }
+        }
+        let outcome = returned.finish(session).await?;
+        writer.finish(session).await?;
+        outcome
+    };
+    Ok(finished(format!("INSERT 0 {count}"), prepared, returning.is_some(), rows))
+}
+
+/// Writes provisionally, in the statement's own transaction or else the block's; a large set goes in pieces.
+pub async fn send(
+    session: &mut SessionState,
+    mut own: Option<&mut Transaction>,
+    version: CatalogVersion,
+    writes: &mut WriteSet,
+) -> Result<Option<Refusal>, Report> {
+    let wait = session.lock_wait();
+    while !writes.is_empty() {
+        let mut piece = writes.take_piece();
+        let piece = piece.as_mut().unwrap_or(&mut *writes);
+        let refusal = match own.as_deref_mut() {
+            Some(own) => own.write(version, piece, wait).await?,
+            None => session.write(version, piece, wait).await?,
+        };
+        if refusal.is_some() {
+            return Ok(refusal);
+        }
+    }
+    Ok(None)
+}
+
+/// The result of a change: its tag, or the rows of RETURNING under that tag.
+pub fn finished(tag: String, prepared: &Prepared, has_returning: bool, rows: Rows) -> StatementResult {
+    if has_returning {
+        StatementResult::Rows { columns: Arc::clone(prepared.columns()), rows, tag: RowsTag::Fixed(tag) }
+    } else {
+        StatementResult::Command(tag)
+    }
+}

@@ -1,0 +1,91 @@
+//! What MERGE does with the rows of its plan ([`BoundMerge`](sql::bound::BoundMerge)).
+
+use arrow::array::RecordBatch;
+use bytes::Bytes;
+use common::columns;
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::ids::Oid;
+use common::types::{Scalar, SqlType};
+use datafusion::logical_expr::LogicalPlan;
+use futures::StreamExt;
+use query::memory::Spool;
+use rpc::worker_api::Precondition;
+use schema::target_tree::TargetTree;
+use schema::write_set::WriteSet;
+use sql::bound::{MergeAction, ROW_IDENTITY};
+
+use crate::read::local_rows::Given;
+use crate::session::SessionState;
+use crate::triggers::delete_row;
+use crate::write::found_rows::{FoundRows, RowToChange, SpooledRows, selected};
+use crate::write::update_delete::write_changed;
+
+/// What there is to do.
+pub struct Merge {
+    /// The rows to update or delete, each with its action and then its new visible columns.
+    pub matched: FoundRows,
+    /// The rows to insert.
+    pub new: SpooledRows,
+}
+
+impl Merge {
+    /// Runs the plan. `touch` is called with each row of the target that is to be changed.
+    pub async fn find(
+        session: &mut SessionState,
+        given: &Given<'_>,
+        visible: Vec<SqlType>,
+        source: &LogicalPlan,
+        mut touch: impl FnMut(Oid, &Bytes) -> Result<(), Report>,
+    ) -> Result<Self, Report> {
+        let action_at = ROW_IDENTITY + visible.len();
+        let mut matched = FoundRows::new([&[Scalar::Int4.into()], visible.as_slice()].concat());
+        let mut new = Spool::default();
+        let mut batches = given.batches(session, source).await?;
+        while let Some(batch) = batches.next().await {
+            let batch = batch?;
+            let actions = actions(&batch, action_at)?;
+            matched.add(&batch, action_at, |row, table, key| match actions[row] {
+                MergeAction::Nothing | MergeAction::Insert => Ok(false),
+                _ => touch(table, key).map(|()| true),
+            })?;
+            if actions.contains(&MergeAction::Insert) {
+                let is_inserted = actions.iter().map(|action| *action == MergeAction::Insert).collect();
+                new.push(selected(&batch, is_inserted, action_at + 1..action_at + 1 + visible.len())?)?;
+            }
+        }
+        Ok(Self { matched, new: SpooledRows::new(new, visible) })
+    }
+
+    /// Adds the change of a locked row; `false`: a trigger has left it as it is.
+    pub async fn add(
+        session: &mut SessionState,
+        targets: &TargetTree,
+        mut row: RowToChange,
+        writes: &mut WriteSet,
+    ) -> Result<bool, Report> {
+        let member = targets.member(row.table)?;
+        let old = member.target.decode(&row.old)?;
+        let new = row.values.split_off(1);
+        if action_of(&row.values[0])? == MergeAction::Update {
+            return Ok(write_changed(session, targets, member, (row.key, &old, new), writes).await?.is_some());
+        }
+        let is_deleted = delete_row(session, &member.target, &old).await?;
+        if is_deleted {
+            member.target.add_delete(writes, row.key, &old, Precondition::None)?;
+        }
+        Ok(is_deleted)
+    }
+}
+
+fn actions(batch: &RecordBatch, column: usize) -> Result<Vec<MergeAction>, Report> {
+    let action = |row| action_of(&columns::cell(batch.column(column), row, Scalar::Int4.into()).map_err(|e| e.report())?);
+    (0..batch.num_rows()).map(action).collect()
+}
+
+fn action_of(value: &Datum) -> Result<MergeAction, Report> {
+    match value {
+        Datum::Int4(number) => Ok(MergeAction::of(*number)),
+        _ => Err(Report::internal("the plan of a MERGE gives no action")),
+    }
+}

@@ -1,0 +1,442 @@
+//! Statements of several parts: changes of rows in WITH before a statement, queries in WITH that must run once, and MERGE, which changes rows in
+//! several ways.
+//!
+//! All parts read one snapshot, and none sees what another writes; what they tell each other are the rows that they return. So each part in turn finds its
+//! rows, locks them, and keeps what it is about to write; when all is known, the result too, the writes are sent in the parts' order, and the
+//! statement commits (the last part sends many rows as it goes, if no other has writes waiting). A row that a part finds changed since the snapshot starts everything anew, at a new snapshot, with the locks kept.
+//!
+//! The order is PostgreSQL's: the parts whose rows are read, the main statement, and then the others, the last one first. ON CONFLICT alone meets what
+//! the parts before it have done to its table, so that is sent ahead of it. What it has done is not taken back either: behind it, a part
+//! that finds a row changed begins anew by itself, and the parts from there on read the later snapshot.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use common::datum::Datum;
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use common::types::SqlType;
+use futures::StreamExt;
+use query::memory::Spool;
+use rpc::worker_api::LockMode;
+use schema::isolation::concurrent_change;
+use schema::target_table::TargetTable;
+use schema::target_tree::TargetTree;
+use schema::write_set::{Refusal, WriteSet};
+use sql::bound::{BoundInsert, BoundMerge, BoundPart, BoundQuery, BoundReturning, BoundStatement, OnConflict, ViewCheck};
+use txn::transaction::{Committed, Transaction};
+
+use crate::prepared::Prepared;
+use crate::read::local_rows::Given;
+use crate::read::select::{batch_rows, statement_context};
+use crate::result::buffer::RowBuffer;
+use crate::result::{Rows, RowsTag, StatementResult};
+use crate::session::SessionState;
+use crate::write::found_rows::{FoundRows, LockedRows, SpooledRows, Stale};
+use crate::write::insert::{self, Added, RowIds, WRITE_SET_BYTES_MAX, add_row, finished};
+use crate::write::instead_of;
+use crate::write::merge::Merge;
+use crate::write::on_conflict::{Proposed, Touched};
+use crate::write::returning::{Outcome, Returned, Returning};
+use crate::write::update_delete::Change;
+
+/// How often a statement follows rows that others change before it gives up.
+const ATTEMPTS_MAX: u32 = 100;
+
+/// One attempt at the statement.
+pub struct Attempt<'a> {
+    prepared: &'a Arc<Prepared>,
+    pub given: Given<'a>,
+    /// What the parts will write, in their order.
+    writes: Vec<(Arc<TargetTree>, WriteSet)>,
+    /// Rows that a part has changed already: no other part changes them again.
+    touched: Touched,
+    /// A part with ON CONFLICT has run, which may have written already.
+    has_upserted: bool,
+    /// No part runs after the one that runs now.
+    is_last_part: bool,
+}
+
+/// Runs a statement of several parts.
+pub async fn execute(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    parts: &[BoundPart],
+    main: &BoundStatement,
+    parameters: &[Datum],
+) -> Result<StatementResult, Report> {
+    let mut own = None;
+    let is_change = |statement: &BoundStatement| !matches!(statement, BoundStatement::Query { .. });
+    if !session.transaction.is_open() && (is_change(main) || parts.iter().any(|part| is_change(&part.statement))) {
+        own = Some(Transaction::begin(&session.coordinator).await?);
+    }
+    // What triggers have done in place of a change is undone when the statement begins again.
+    let mut statements = parts.iter().map(|part| &part.statement).chain([main]);
+    let fires = statements.any(|statement| instead_of::of(prepared, statement).is_some());
+    let before = session.transaction.mark();
+    for _ in 0..ATTEMPTS_MAX {
+        let mut context = statement_context(session, &prepared.view).await?;
+        if let Some(own) = &own {
+            Arc::make_mut(&mut context).read.own = Some(own.reading());
+        }
+        let given = Given::new(context, &prepared.bound.parameters, parameters);
+        let attempt =
+            Attempt { prepared, given, writes: Vec::new(), touched: Touched::default(), has_upserted: false, is_last_part: false };
+        match attempt.all(session, &mut own, parts, main).await {
+            Ok(Err(_)) if session.transaction.snapshot().is_some() => {
+                if let Some(own) = own {
+                    own.abort().await;
+                }
+                return Err(concurrent_change(false));
+            }
+            Ok(Err(_)) if fires => session.transaction.undo(before).await?,
+            Ok(Err(_)) => {}
+            Ok(Ok((result, writes))) => {
+                write(session, own, writes).await?;
+                return Ok(result);
+            }
+            Err(error) => {
+                if let Some(own) = own {
+                    own.abort().await;
+                }
+                return Err(error);
+            }
+        }
+    }
+    Err(concurrent_change(false))
+}
+
+type Done = (StatementResult, Vec<(Arc<TargetTree>, WriteSet)>);
+
+impl Attempt<'_> {
+    async fn all(
+        mut self,
+        session: &mut SessionState,
+        own: &mut Option<Transaction>,
+        parts: &[BoundPart],
+        main: &BoundStatement,
+    ) -> Result<Result<Done, Stale>, Report> {
+        let unread = parts.iter().rev().filter(|part| part.is_unread);
+        for part in parts.iter().filter(|part| !part.is_unread) {
+            match self.part(session, own, &part.statement).await? {
+                Ok(outcome) => self.given.add_rows(&part.rows, &part.types, outcome.rows).await?,
+                Err(stale) => return Ok(Err(stale)),
+            }
+        }
+        self.is_last_part = unread.clone().next().is_none();
+        let Outcome { count, rows } = match self.part(session, own, main).await? {
+            Ok(outcome) => outcome,
+            Err(stale) => return Ok(Err(stale)),
+        };
+        for part in unread {
+            if let Err(stale) = self.part(session, own, &part.statement).await? {
+                return Ok(Err(stale));
+            }
+        }
+        let columns = self.prepared.columns();
+        let tag = match main {
+            BoundStatement::Insert(_) => format!("INSERT 0 {count}"),
+            BoundStatement::Update(_) => format!("UPDATE {count}"),
+            BoundStatement::Delete(_) => format!("DELETE {count}"),
+            BoundStatement::Merge(_) => format!("MERGE {count}"),
+            _ => {
+                let result = StatementResult::Rows { columns: Arc::clone(columns), rows, tag: RowsTag::Select };
+                return Ok(Ok((result, self.writes)));
+            }
+        };
+        Ok(Ok((finished(tag, self.prepared, !columns.is_empty(), rows), self.writes)))
+    }
+
+    /// Runs a part; behind ON CONFLICT, until the rows that it has locked are those of its snapshot.
+    async fn part(
+        &mut self,
+        session: &mut SessionState,
+        own: &mut Option<Transaction>,
+        statement: &BoundStatement,
+    ) -> Result<Result<Outcome, Stale>, Report> {
+        if !self.has_upserted || session.transaction.snapshot().is_some() {
+            return self.run(session, own, statement).await;
+        }
+        let touched = self.touched.save();
+        for _ in 0..ATTEMPTS_MAX {
+            if let Ok(outcome) = self.run(session, own, statement).await? {
+                return Ok(Ok(outcome));
+            }
+            self.touched.restore(&touched);
+            let mut context = statement_context(session, &self.prepared.view).await?;
+            Arc::make_mut(&mut context).read.own.clone_from(&self.given.context.read.own);
+            self.given.context = context;
+        }
+        Err(concurrent_change(false))
+    }
+
+    async fn run(
+        &mut self,
+        session: &mut SessionState,
+        own: &mut Option<Transaction>,
+        statement: &BoundStatement,
+    ) -> Result<Result<Outcome, Stale>, Report> {
+        if let Some((view, change)) = instead_of::of(self.prepared, statement) {
+            return Ok(Ok(Box::pin(change.carry_out(session, self.prepared, &view, &self.given)).await?));
+        }
+        match statement {
+            BoundStatement::Query { query, .. } => Ok(Ok(self.query(session, query).await?)),
+            BoundStatement::Insert(insert) => Ok(Ok(self.insert(session, own, insert).await?)),
+            BoundStatement::Update(update) => {
+                let change = Change::new(
+                    session,
+                    self.prepared,
+                    update.target,
+                    &update.source,
+                    Some(&update.assigned),
+                    update.returning.as_ref(),
+                    &update.view_checks,
+                )?;
+                self.change(session, own, &change).await
+            }
+            BoundStatement::Delete(delete) => {
+                let change = Change::new(session, self.prepared, delete.target, &delete.source, None, delete.returning.as_ref(), &[])?;
+                self.change(session, own, &change).await
+            }
+            BoundStatement::Merge(merge) => self.merge(session, own, merge).await,
+            _ => Err(Report::internal("a part of a statement is neither a query nor a change")),
+        }
+    }
+
+    async fn query(&self, session: &mut SessionState, query: &BoundQuery) -> Result<Outcome, Report> {
+        let types: Vec<SqlType> = query.columns.iter().map(|column| column.ty).collect();
+        let (mut buffer, mut count) = (RowBuffer::new(types.clone()), 0);
+        let mut batches = self.given.batches(session, &query.plan).await?;
+        while let Some(batch) = batches.next().await {
+            let mut rows = Vec::new();
+            batch_rows(&batch?, &types, &mut rows)?;
+            count += rows.len();
+            buffer.extend(rows)?;
+        }
+        Ok(Outcome { count, rows: buffer.finish()? })
+    }
+
+    async fn change(
+        &mut self,
+        session: &mut SessionState,
+        own: &mut Option<Transaction>,
+        change: &Change<'_>,
+    ) -> Result<Result<Outcome, Stale>, Report> {
+        let touched = &mut self.touched;
+        let (rows, mode) = change.find(session, &self.given, |table, key| touched.insert((table, key.clone()))).await?;
+        let (mut writes, mut returned) = (WriteSet::default(), Returned::new(change.returning.as_ref(), &self.given));
+        if !rows.is_empty() {
+            let mut locked = match lock(session, own, &change.targets, rows, mode).await? {
+                Ok(locked) => locked,
+                Err(stale) => return Ok(Err(stale)),
+            };
+            while let Some(row) = locked.next_row()? {
+                change.add(session, row, &mut writes, &mut returned).await?;
+                writes.reserve()?;
+            }
+        }
+        let outcome = returned.finish(session).await?;
+        self.writes.push((Arc::clone(&change.targets), writes));
+        Ok(Ok(outcome))
+    }
+
+    async fn insert(&mut self, session: &mut SessionState, own: &mut Option<Transaction>, insert: &BoundInsert) -> Result<Outcome, Report> {
+        let targets = self.targets(session, insert.target, &insert.view_checks)?;
+        let types = visible_types(targets.root());
+        let returning = self.returning(session, insert.returning.as_ref(), &types)?;
+        let mut writes = WriteSet::default();
+        let outcome = if let Some(on_conflict) = &insert.on_conflict {
+            let rows = self.given.rows(session, &insert.source, &types).await?;
+            let written = self.insert_or_update(session, own, &targets, (on_conflict, rows), &mut writes).await?;
+            let mut returned = Returned::new(returning.as_ref(), &self.given);
+            for added in written {
+                returned.add(session, &added.row, &added.given(&targets)).await?;
+            }
+            returned.finish(session).await?
+        } else {
+            // The plan runs to its end before the first trigger does.
+            let mut rows = SpooledRows::new(Spool::collect(self.given.batches(session, &insert.source).await?).await?, types);
+            let (mut row_ids, mut returned) = (RowIds::default(), Returned::new(returning.as_ref(), &self.given));
+            while let Some(row) = rows.next_row()? {
+                if let Some(added) = add_row(session, &targets, &mut row_ids, row, &mut writes).await? {
+                    returned.add(session, &added.row, &added.given(&targets)).await?;
+                }
+                self.send_or_reserve(session, own, &targets, &mut writes).await?;
+            }
+            returned.finish(session).await?
+        };
+        self.writes.push((targets, writes));
+        Ok(outcome)
+    }
+
+    /// Sends the writes of the running part when they are many and nothing is left that could start the statement again; keeps them otherwise.
+    async fn send_or_reserve(
+        &self,
+        session: &mut SessionState,
+        own: &mut Option<Transaction>,
+        targets: &TargetTree,
+        writes: &mut WriteSet,
+    ) -> Result<(), Report> {
+        if !self.is_last_part || self.writes.iter().any(|(_, earlier)| !earlier.is_empty()) {
+            return writes.reserve();
+        }
+        if writes.bytes() >= WRITE_SET_BYTES_MAX {
+            send(session, own.as_mut(), targets, writes).await?;
+        }
+        Ok(())
+    }
+
+    /// ON CONFLICT: the rows of each table by themselves.
+    async fn insert_or_update(
+        &mut self,
+        session: &mut SessionState,
+        own: &mut Option<Transaction>,
+        targets: &TargetTree,
+        (on_conflict, rows): (&OnConflict, Vec<Vec<Datum>>),
+        writes: &mut WriteSet,
+    ) -> Result<Vec<Added>, Report> {
+        self.has_upserted = true;
+        for (changed, before) in self.writes.iter_mut().filter(|(changed, _)| changed.root().table.oid == targets.root().table.oid) {
+            send(session, own.as_mut(), changed, before).await?;
+        }
+        let settings = session.expression_settings();
+        let mut by_table: BTreeMap<Oid, Vec<Vec<Datum>>> = BTreeMap::new();
+        for row in rows {
+            let table = targets.route(&row, session.settings.format())?.target.table.oid;
+            by_table.entry(table).or_default().push(row);
+        }
+        let mut written = Vec::new();
+        for (table, rows) in by_table {
+            let member = targets.member(table)?;
+            let on_conflict = &member.conflict(targets.root(), on_conflict)?;
+            let (target, types) = (Arc::clone(&member.target), visible_types(&member.target));
+            let rows = rows.into_iter().map(|row| member.placed(row)).collect();
+            let is_routed = table != targets.root().table.oid;
+            let proposed = Proposed { target, on_conflict, types: &types, given: &self.given, settings: &settings, is_routed };
+            let done = proposed.add(session, own.as_mut(), rows, (writes, &mut self.touched)).await?;
+            written.extend(done.into_iter().map(|row| Added { table, row: member.shown(row) }));
+        }
+        Ok(written)
+    }
+
+    async fn merge(
+        &mut self,
+        session: &mut SessionState,
+        own: &mut Option<Transaction>,
+        bound: &BoundMerge,
+    ) -> Result<Result<Outcome, Stale>, Report> {
+        let targets = self.targets(session, bound.target, &[])?;
+        let touched = &mut self.touched;
+        let touch = |table, key: &Bytes| match touched.insert((table, key.clone()))? {
+            true => Ok(()),
+            false => Err(Report::new(SqlState::CARDINALITY_VIOLATION, "MERGE command cannot affect row a second time")
+                .with_hint("Ensure that not more than one source row matches any one target row.")),
+        };
+        let Merge { matched, mut new } = Merge::find(session, &self.given, visible_types(targets.root()), &bound.source, touch).await?;
+        let (mut writes, mut row_ids, mut count) = (WriteSet::default(), RowIds::default(), 0);
+        if !matched.is_empty() {
+            let mut locked = match lock(session, own, &targets, matched, LockMode::ForUpdate).await? {
+                Ok(locked) => locked,
+                Err(stale) => return Ok(Err(stale)),
+            };
+            while let Some(row) = locked.next_row()? {
+                count += usize::from(Merge::add(session, &targets, row, &mut writes).await?);
+                self.send_or_reserve(session, own, &targets, &mut writes).await?;
+            }
+        }
+        while let Some(row) = new.next_row()? {
+            count += usize::from(add_row(session, &targets, &mut row_ids, row, &mut writes).await?.is_some());
+            self.send_or_reserve(session, own, &targets, &mut writes).await?;
+        }
+        self.writes.push((targets, writes));
+        Ok(Ok(Outcome { count, rows: Rows::Values(Vec::new()) }))
+    }
+
+    fn targets(&self, session: &SessionState, oid: Oid, checks: &[ViewCheck]) -> Result<Arc<TargetTree>, Report> {
+        self.prepared.view.target_tree(oid, checks, &session.expression_settings())
+    }
+
+    fn returning(&self, session: &SessionState, bound: Option<&BoundReturning>, types: &[SqlType]) -> Result<Option<Returning>, Report> {
+        bound.map(|r| Returning::compile_here(r, types, self.given.parameter_types, session, &self.prepared.view)).transpose()
+    }
+}
+
+/// Types of a table's visible columns.
+pub fn visible_types(target: &TargetTable) -> Vec<SqlType> {
+    target.visible.iter().map(|&at| target.row_types[at]).collect()
+}
+
+async fn lock(
+    session: &mut SessionState,
+    own: &mut Option<Transaction>,
+    targets: &TargetTree,
+    rows: FoundRows,
+    mode: LockMode,
+) -> Result<Result<LockedRows, Stale>, Report> {
+    let wait = session.lock_wait();
+    let coordinator = Arc::clone(&session.coordinator);
+    let transaction = match own.as_mut() {
+        Some(own) => Some(own),
+        None => session.transaction.transaction(&coordinator).await?,
+    };
+    rows.lock(transaction.ok_or_else(|| Report::internal("no transaction to lock rows in"))?, targets, mode, wait).await
+}
+
+/// Sends the writes in order, and commits outside a block.
+async fn write(
+    session: &mut SessionState,
+    mut own: Option<Transaction>,
+    mut parts: Vec<(Arc<TargetTree>, WriteSet)>,
+) -> Result<(), Report> {
+    let version = parts.first().map(|(targets, _)| targets.version());
+    parts.retain(|(_, writes)| !writes.is_empty());
+    // The last writes go with the commit, unless they are many.
+    let last = parts.pop_if(|(_, writes)| writes.bytes() < WRITE_SET_BYTES_MAX);
+    let wait = session.lock_wait();
+    for (targets, mut writes) in parts {
+        if let Err(error) = send(session, own.as_mut(), &targets, &mut writes).await {
+            if let Some(own) = own {
+                own.abort().await;
+            }
+            return Err(error);
+        }
+    }
+    let Some((targets, mut writes)) = last else {
+        // Everything is written already: in pieces, or by ON CONFLICT row by row.
+        if let (Some(own), Some(version)) = (own, version)
+            && let Committed::At(at) = own.commit(version, &mut WriteSet::default(), wait).await?
+        {
+            session.last_commit = session.last_commit.max(at);
+        }
+        return Ok(());
+    };
+    let refusal = match own {
+        Some(own) => match own.commit(targets.version(), &mut writes, wait).await? {
+            Committed::At(at) => {
+                session.last_commit = session.last_commit.max(at);
+                None
+            }
+            Committed::Refused(refusal) => Some(refusal),
+        },
+        None => session.write(targets.version(), &mut writes, wait).await?,
+    };
+    refusal.map_or(Ok(()), |refusal| Err(refused(session, &targets, &refusal)))
+}
+
+/// Sends the writes of one part.
+async fn send(
+    session: &mut SessionState,
+    own: Option<&mut Transaction>,
+    targets: &TargetTree,
+    writes: &mut WriteSet,
+) -> Result<(), Report> {
+    let refusal = insert::send(session, own, targets.version(), writes).await?;
+    refusal.map_or(Ok(()), |refusal| Err(refused(session, targets, &refusal)))
+}
+
+fn refused(session: &SessionState, targets: &TargetTree, refusal: &Refusal) -> Report {
+    let report = targets.duplicate_error(refusal, &session.state(), session.settings.format());
+    report.unwrap_or_else(|| Report::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent update"))
+}

@@ -1,0 +1,137 @@
+//! RETURNING: expressions over the rows that a change wrote.
+
+use std::sync::Arc;
+
+use common::datum::Datum;
+use common::error::Report;
+use common::types::SqlType;
+use datafusion::logical_expr::LogicalPlan;
+use functions::context::{CatalogLookup, SessionSettings};
+use functions::sizes::row_bytes;
+use query::memory::batch_bytes;
+use query::row_expression::RowExpression;
+use schema::schema_view::SchemaView;
+use sql::bound::BoundReturning;
+
+use crate::point::expression::is_immutable;
+use crate::read::local_rows::Given;
+use crate::result::Rows;
+use crate::result::buffer::RowBuffer;
+use crate::session::SessionState;
+
+/// A RETURNING list, ready to run.
+pub struct Returning {
+    how: How,
+    /// Types of the visible columns, and then of those of FROM or USING.
+    inputs: Vec<SqlType>,
+    outputs: Vec<SqlType>,
+}
+
+enum How {
+    /// Row by row.
+    Rows(Vec<RowExpression>),
+    /// Over many rows at once: there are subqueries in it.
+    Plan(LogicalPlan),
+}
+
+impl Returning {
+    /// Compiles it for one execution, in which it may ask the catalog: `currval('s')`, `tableoid::regclass::text`.
+    pub fn compile_here(
+        bound: &BoundReturning,
+        visible: &[SqlType],
+        parameters: &[SqlType],
+        session: &SessionState,
+        view: &SchemaView,
+    ) -> Result<Self, Report> {
+        let asks = bound.plan.is_none() && !bound.expressions.iter().all(is_immutable);
+        let lookup = asks.then(|| session.catalog_lookup(view));
+        Self::compile(bound, visible, parameters, &session.expression_settings(), lookup)
+    }
+
+    /// Compiles it over visible columns `t.<i>` and, for UPDATE … FROM and DELETE … USING, `from.<i>`.
+    pub fn compile(
+        bound: &BoundReturning,
+        visible: &[SqlType],
+        parameters: &[SqlType],
+        settings: &SessionSettings,
+        lookup: Option<Arc<dyn CatalogLookup>>,
+    ) -> Result<Self, Report> {
+        let from = bound.from_types.as_slice();
+        let inputs = visible.iter().chain(from).copied().collect();
+        let outputs = bound.columns.iter().map(|column| column.ty).collect();
+        if let Some(plan) = &bound.plan {
+            return Ok(Self { how: How::Plan(plan.clone()), inputs, outputs });
+        }
+        let rows = [("t", visible), ("from", from)];
+        let compiled = bound.expressions.iter().zip(&bound.columns).map(|(expr, column)| match &lookup {
+            Some(lookup) => RowExpression::compile_here(expr, &rows, parameters, column.ty, settings, Arc::clone(lookup)),
+            None => RowExpression::compile(expr, &rows, parameters, column.ty, settings),
+        });
+        Ok(Self { how: How::Rows(compiled.collect::<Result<_, _>>()?), inputs, outputs })
+    }
+
+    /// The output row of a written row and the columns of FROM or USING beside it; where the list is a plan, the row that this reads.
+    pub fn row(&self, visible: &[Datum], from: &[Datum], parameters: &[Datum]) -> Result<Vec<Datum>, Report> {
+        match &self.how {
+            How::Rows(expressions) => expressions.iter().map(|e| e.evaluate(&[visible, from], parameters)).collect(),
+            How::Plan(_) => Ok(visible.iter().chain(from).cloned().collect()),
+        }
+    }
+}
+
+/// The rows that a statement has written so far: their number, and what RETURNING makes of them.
+pub struct Returned<'a> {
+    returning: Option<&'a Returning>,
+    given: &'a Given<'a>,
+    count: usize,
+    /// What [`Returning::row`] gave for the newest rows, and its memory.
+    pending: Vec<Vec<Datum>>,
+    pending_bytes: usize,
+    output: RowBuffer,
+}
+
+/// What a statement, or a part of one, gives.
+pub struct Outcome {
+    pub count: usize,
+    pub rows: Rows,
+}
+
+impl<'a> Returned<'a> {
+    /// Of a statement with or without RETURNING.
+    pub fn new(returning: Option<&'a Returning>, given: &'a Given<'a>) -> Self {
+        let output = RowBuffer::new(returning.map(|returning| returning.outputs.clone()).unwrap_or_default());
+        Self { returning, given, count: 0, pending: Vec::new(), pending_bytes: 0, output }
+    }
+
+    /// Counts a written row, with the columns of FROM or USING beside it.
+    pub async fn add(&mut self, session: &mut SessionState, visible: &[Datum], from: &[Datum]) -> Result<(), Report> {
+        self.count += 1;
+        let Some(returning) = self.returning else { return Ok(()) };
+        let row = returning.row(visible, from, self.given.parameters)?;
+        self.pending_bytes += row_bytes(&row);
+        self.pending.push(row);
+        if self.pending_bytes >= batch_bytes() {
+            Box::pin(self.flush(session)).await?;
+        }
+        Ok(())
+    }
+
+    /// The subqueries of RETURNING read the statement's snapshot, in which nothing of it is written.
+    async fn flush(&mut self, session: &mut SessionState) -> Result<(), Report> {
+        let Some(returning) = self.returning else { return Ok(()) };
+        let mut rows = std::mem::take(&mut self.pending);
+        self.pending_bytes = 0;
+        if let How::Plan(plan) = &returning.how {
+            rows = self.given.over_written(session, plan, (&returning.inputs, &rows), &returning.outputs).await?;
+        }
+        self.output.extend(rows)
+    }
+
+    /// All rows.
+    pub async fn finish(mut self, session: &mut SessionState) -> Result<Outcome, Report> {
+        if !self.pending.is_empty() {
+            self.flush(session).await?;
+        }
+        Ok(Outcome { count: self.count, rows: self.output.finish()? })
+    }
+}

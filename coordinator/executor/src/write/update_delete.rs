@@ -1,0 +1,276 @@
+//! UPDATE and DELETE through a plan.
+//!
+//! The plan finds the rows at a snapshot: key, version, old and (for UPDATE) new columns. Then all keys are locked; the owners answer the newest rows. When
+//! every row still has the version that the plan saw, the changes are written and committed. When one does not, the locks are kept and the
+//! plan runs again at a new snapshot: rows already locked cannot change any more, so this ends, and the statement as a whole sees one
+//! snapshot. The number of rows is limited by the memory that their keys take ([`found_rows`]).
+
+use std::sync::Arc;
+
+use arrow::array::RecordBatch;
+use bytes::Bytes;
+use common::columns;
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::ids::Oid;
+use common::types::SqlType;
+use datafusion::logical_expr::LogicalPlan;
+use futures::StreamExt;
+use rpc::worker_api::{LockMode, Precondition};
+use schema::isolation::concurrent_change;
+use schema::target_table::TargetTable;
+use schema::target_tree::{Member, TargetTree};
+use schema::write_set::{Refusal, WriteSet};
+use sql::bound::{BoundDelete, BoundReturning, BoundUpdate, ROW_IDENTITY, ViewCheck};
+use txn::transaction::{Committed, Transaction};
+
+use crate::prepared::Prepared;
+use crate::read::local_rows::Given;
+use crate::read::select::statement_context;
+use crate::result::{Rows, StatementResult};
+use crate::session::SessionState;
+use crate::triggers::{delete_row, update_row};
+use crate::write::found_rows::{FoundRows, RowToChange};
+use crate::write::insert::{Added, RowIds, WRITE_SET_BYTES_MAX, add_row, finished, send};
+use crate::write::modifying_ctes::visible_types;
+use crate::write::returning::{Outcome, Returned, Returning};
+
+/// How often a statement follows rows that others change before it gives up.
+const ATTEMPTS_MAX: u32 = 100;
+
+/// An UPDATE or DELETE of one table, and of those that inherit from it.
+pub struct Change<'a> {
+    pub targets: Arc<TargetTree>,
+    source: &'a LogicalPlan,
+    is_update: bool,
+    /// For each of the targets: places of the named table's visible columns that it assigns and that belong to a unique key there.
+    assigned_keys: Vec<Vec<usize>>,
+    visible: Vec<SqlType>,
+    from: Vec<SqlType>,
+    pub returning: Option<Returning>,
+}
+
+/// Runs an UPDATE.
+pub async fn update(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    bound: &BoundUpdate,
+    parameters: &[Datum],
+) -> Result<StatementResult, Report> {
+    let change =
+        Change::new(session, prepared, bound.target, &bound.source, Some(&bound.assigned), bound.returning.as_ref(), &bound.view_checks)?;
+    change.run(session, prepared, parameters).await
+}
+
+/// Runs a DELETE.
+pub async fn delete(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    bound: &BoundDelete,
+    parameters: &[Datum],
+) -> Result<StatementResult, Report> {
+    let change = Change::new(session, prepared, bound.target, &bound.source, None, bound.returning.as_ref(), &[])?;
+    change.run(session, prepared, parameters).await
+}
+
+impl<'a> Change<'a> {
+    /// What it takes to carry it out.
+    pub fn new(
+        session: &SessionState,
+        prepared: &Prepared,
+        target: Oid,
+        source: &'a LogicalPlan,
+        assigned: Option<&[usize]>,
+        returning: Option<&BoundReturning>,
+        checks: &[ViewCheck],
+    ) -> Result<Self, Report> {
+        let settings = session.expression_settings();
+        let targets = prepared.view.target_tree(target, checks, &settings)?;
+        let visible = visible_types(targets.root());
+        let from = returning.map(|r| r.from_types.clone()).unwrap_or_default();
+        let returning =
+            returning.map(|r| Returning::compile_here(r, &visible, &prepared.bound.parameters, session, &prepared.view)).transpose()?;
+        let is_key = |member: &Member, at: &usize| member.target.assigned_keys(member.places_of(&[*at]).into_iter()).next().is_some();
+        let keys_of = |member| assigned.unwrap_or_default().iter().copied().filter(|at| is_key(member, at)).collect();
+        let assigned_keys = targets.members().iter().map(keys_of).collect();
+        Ok(Self { targets, source, is_update: assigned.is_some(), assigned_keys, visible, from, returning })
+    }
+
+    async fn run(&self, session: &mut SessionState, prepared: &Arc<Prepared>, parameters: &[Datum]) -> Result<StatementResult, Report> {
+        let verb = if self.is_update { "UPDATE" } else { "DELETE" };
+        let coordinator = Arc::clone(&session.coordinator);
+        let mut own: Option<Transaction> = None;
+        for _ in 0..ATTEMPTS_MAX {
+            let mut context = statement_context(session, &prepared.view).await?;
+            if let Some(own) = &own {
+                Arc::make_mut(&mut context).read.own = Some(own.reading());
+            }
+            let given = Given::new(context, &prepared.bound.parameters, parameters);
+            let (rows, mode) = self.find(session, &given, |_, _| Ok(true)).await?;
+            if rows.is_empty() {
+                if let Some(own) = own {
+                    own.abort().await;
+                }
+                return Ok(finished(format!("{verb} 0"), prepared, self.returning.is_some(), Rows::Values(Vec::new())));
+            }
+            let wait = session.lock_wait();
+            let keeps_snapshot = session.transaction.snapshot().is_some();
+            let transaction = match session.transaction.transaction(&coordinator).await? {
+                Some(transaction) => transaction,
+                None => {
+                    if own.is_none() {
+                        own = Some(Transaction::begin(&coordinator).await?);
+                    }
+                    own.as_mut().expect("it was set above")
+                }
+            };
+            let mut locked = match rows.lock(transaction, &self.targets, mode, wait).await? {
+                Ok(locked) => locked,
+                Err(stale) if keeps_snapshot => return Err(concurrent_change(stale.is_deleted)),
+                Err(_) => continue,
+            };
+            let (mut writes, mut returned) = (WriteSet::default(), Returned::new(self.returning.as_ref(), &given));
+            while let Some(row) = locked.next_row()? {
+                self.add(session, row, &mut writes, &mut returned).await?;
+                if writes.bytes() >= WRITE_SET_BYTES_MAX {
+                    let refusal = send(session, own.as_mut(), self.targets.version(), &mut writes).await?;
+                    self.refused(session, refusal)?;
+                }
+            }
+            let Outcome { count, rows } = returned.finish(session).await?;
+            self.commit(session, own, &mut writes).await?;
+            return Ok(finished(format!("{verb} {count}"), prepared, self.returning.is_some(), rows));
+        }
+        Err(concurrent_change(false))
+    }
+
+    /// The rows that it changes, of those that `wanted` says yes to, and how they are locked: others may go on to reference rows that keep their keys.
+    ///
+    /// Each comes with its new visible columns, if it is updated, and then the columns of FROM or USING items that RETURNING names.
+    pub async fn find(
+        &self,
+        session: &mut SessionState,
+        given: &Given<'_>,
+        mut wanted: impl FnMut(Oid, &Bytes) -> Result<bool, Report>,
+    ) -> Result<(FoundRows, LockMode), Report> {
+        let mut batches = given.batches(session, self.source).await?;
+        let new: &[SqlType] = if self.is_update { &self.visible } else { &[] };
+        let mut rows = FoundRows::new([new, &self.from].concat());
+        let mut loses_key = !self.is_update;
+        while let Some(batch) = batches.next().await {
+            let batch = batch?;
+            rows.add(&batch, ROW_IDENTITY + self.visible.len(), |row, table, key| {
+                let is_wanted = wanted(table, key)?;
+                loses_key = loses_key || (is_wanted && self.changes_key(&batch, row, table)?);
+                Ok(is_wanted)
+            })?;
+        }
+        Ok((rows, if loses_key { LockMode::ForUpdate } else { LockMode::ForNoKeyUpdate }))
+    }
+
+    /// Whether a row of an UPDATE's plan gets other values in a unique key.
+    fn changes_key(&self, batch: &RecordBatch, row: usize, table: Oid) -> Result<bool, Report> {
+        for &at in &self.assigned_keys[self.targets.place(table)?] {
+            let cell = |column: usize| columns::cell(batch.column(ROW_IDENTITY + column), row, self.visible[at]).map_err(|e| e.report());
+            if cell(at)? != cell(self.visible.len() + at)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Adds the change of one locked row, unless a trigger leaves it as it is.
+    pub async fn add(
+        &self,
+        session: &mut SessionState,
+        row: RowToChange,
+        writes: &mut WriteSet,
+        returned: &mut Returned<'_>,
+    ) -> Result<(), Report> {
+        let member = self.targets.member(row.table)?;
+        let target = &member.target;
+        let old = target.decode(&row.old)?;
+        let mut new = row.values;
+        let mut from = new.split_off(new.len().saturating_sub(self.from.len()));
+        let shown = if self.is_update {
+            let Some(written) = write_changed(session, &self.targets, member, (row.key, &old, new), writes).await? else {
+                return Ok(());
+            };
+            // The last of them tells the table.
+            if written.table != row.table
+                && let Some(table) = from.last_mut()
+            {
+                *table = Datum::Oid(written.table.0);
+            }
+            written.row
+        } else {
+            if !delete_row(session, target, &old).await? {
+                return Ok(());
+            }
+            target.add_delete(writes, row.key, &old, Precondition::None)?;
+            member.shown(target.visible_of(&old))
+        };
+        returned.add(session, &shown, &from).await
+    }
+
+    async fn commit(&self, session: &mut SessionState, own: Option<Transaction>, writes: &mut WriteSet) -> Result<(), Report> {
+        let wait = session.lock_wait();
+        let refusal = match own {
+            Some(own) => match own.commit(self.targets.version(), writes, wait).await? {
+                Committed::At(at) => {
+                    session.last_commit = session.last_commit.max(at);
+                    None
+                }
+                Committed::Refused(refusal) => Some(refusal),
+            },
+            None => session.write(self.targets.version(), writes, wait).await?,
+        };
+        self.refused(session, refusal)
+    }
+
+    fn refused(&self, session: &SessionState, refusal: Option<Refusal>) -> Result<(), Report> {
+        let Some(refusal) = refusal else { return Ok(()) };
+        let report = self.targets.duplicate_error(&refusal, &session.state(), session.settings.format());
+        Err(report.unwrap_or_else(|| Report::internal("a locked row has changed")))
+    }
+}
+
+/// Writes new values of the named table's columns to a row, which moves when another partition is for them now; `None`: a trigger has left it as it is.
+pub async fn write_changed(
+    session: &mut SessionState,
+    targets: &TargetTree,
+    member: &Member,
+    (key, old, named): (Bytes, &[Datum], Vec<Datum>),
+    writes: &mut WriteSet,
+) -> Result<Option<Added>, Report> {
+    let target = &member.target;
+    let new = member.changed(target.visible_of(old), named);
+    let Some(mut new) = update_row(session, target, old, new).await? else { return Ok(None) };
+    if !targets.is_divided() || target.is_home_of(&new)? {
+        add_new_row(target, session, key, old, &mut new, writes)?;
+        return Ok(Some(Added { table: target.table.oid, row: member.shown(new) }));
+    }
+    if !delete_row(session, target, old).await? {
+        return Ok(None);
+    }
+    target.add_delete(writes, key, old, Precondition::None)?;
+    Box::pin(add_row(session, targets, &mut RowIds::default(), member.shown(new), writes)).await
+}
+
+/// Checks and adds new visible values of a row.
+pub fn add_new_row(
+    target: &TargetTable,
+    session: &SessionState,
+    key: Bytes,
+    old: &[Datum],
+    new: &mut [Datum],
+    writes: &mut WriteSet,
+) -> Result<(), Report> {
+    target.generate(new)?;
+    target.check(new, session.settings.format())?;
+    let mut stored = old.to_vec();
+    for (value, &at) in new.iter().zip(target.visible.iter()) {
+        stored[at] = value.clone();
+    }
+    target.add_update(writes, key, old, &stored, Precondition::None)
+}

@@ -1,0 +1,300 @@
+//! Indexes and constraints as the SQL text that makes them: what `pg_get_indexdef` and `pg_get_constraintdef` answer.
+
+use catalog::objects::{ForeignKey, Index, IndexColumn, ReferentialAction, Table};
+use catalog::state::CatalogState;
+use catalog::triggers::Trigger;
+use common::ids::{Oid, REFERENCE};
+use common::types::{Scalar, SqlType};
+use common::user_types::UserTypeKind;
+use schema::built_in::objects::{ListedIndex, schema_name};
+use schema::names::qualified;
+use schema::operator_classes;
+use schema::storage_parameters::{OF_INDEXES, PARTITIONS};
+use sql::bind::deparse::{DOMAIN, Definition, Deparser, Rows};
+use sql::domain_syntax::VALUE;
+use sql::inheritance_syntax::ONLY;
+use sql::pinning::readable;
+use types::object_names::ObjectNames;
+use types::quoting::quote_ident;
+
+use crate::context::SystemContext;
+
+/// `CREATE UNIQUE INDEX … ON … USING btree (…) INCLUDE (…)`, the table with its schema or without.
+pub(super) fn index(system: &SystemContext, index: &ListedIndex<'_>, qualify: bool, pretty: bool) -> String {
+    let unique = if index.unique { "UNIQUE " } else { "" };
+    let table = match schema_name(&system.catalog, index.table.schema) {
+        Some(schema) if qualify => qualified(schema, &index.table.name),
+        _ => quote_ident(&index.table.name),
+    };
+    let method = index.method();
+    let columns: Vec<String> = index.columns.iter().map(|c| column(system, index.table, c, method, pretty)).collect();
+    let only = if index.table.is_divided() { "ONLY " } else { "" };
+    let mut text = format!("CREATE {unique}INDEX {} ON {only}{table} USING {method} ({})", quote_ident(index.name), columns.join(", "));
+    if !index.include.is_empty() {
+        text.push_str(&format!(" INCLUDE ({})", names(index.table, index.include)));
+    }
+    if index.nulls_not_distinct() {
+        text.push_str(" NULLS NOT DISTINCT");
+    }
+    let mut parameters = index.parameters(&system.catalog);
+    // One partition is what CREATE TABLE gives the global index of a constraint. pg_dump takes the parameters of constraints from pg_class.
+    parameters.retain(|(name, value)| index.constraint.is_none() || name != PARTITIONS || value != "1");
+    if !parameters.is_empty() {
+        let shown = |(name, value): &(String, String)| match OF_INDEXES.contains(&name.as_str()) || quote_ident(value) != *value {
+            true => format!("{name}='{}'", value.replace('\'', "''")),
+            false => format!("{name}={value}"),
+        };
+        text.push_str(&format!(" WITH ({})", parameters.iter().map(shown).collect::<Vec<_>>().join(", ")));
+    }
+    if let Some(predicate) = index.index.and_then(|index| index.predicate.as_ref()) {
+        text.push_str(&format!(" WHERE {}", of_table(system, index.table, &predicate.text, None, pretty).text));
+    }
+    text
+}
+
+/// A table or a view with triggers.
+pub(super) struct TriggerOwner<'a> {
+    pub(super) oid: Oid,
+    pub(super) schema: Oid,
+    pub(super) name: &'a str,
+    columns: Vec<(String, SqlType)>,
+    attnums: Vec<i16>,
+    pub(super) triggers: &'a [Trigger],
+}
+
+impl<'a> TriggerOwner<'a> {
+    /// All that have some.
+    pub(super) fn all(catalog: &'a CatalogState) -> impl Iterator<Item = Self> {
+        let tables = catalog.tables().filter(|table| !table.triggers.is_empty()).map(|table| Self {
+            oid: table.oid,
+            schema: table.schema,
+            name: &table.name,
+            columns: columns(table),
+            attnums: table.visible_columns().map(|column| column.attnum).collect(),
+            triggers: &table.triggers,
+        });
+        let views = catalog.views().filter(|view| !view.triggers.is_empty()).map(|view| Self {
+            oid: view.oid,
+            schema: view.schema,
+            name: &view.name,
+            columns: view.columns.clone(),
+            attnums: Vec::new(),
+            triggers: &view.triggers,
+        });
+        tables.chain(views)
+    }
+
+    fn names(&self, attnums: &[i16]) -> String {
+        let place = |attnum: &i16| self.attnums.iter().position(|known| known == attnum);
+        attnums.iter().filter_map(place).map(|at| quote_ident(&self.columns[at].0)).collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// `CREATE TRIGGER … ON … EXECUTE FUNCTION …`; the short form leaves the table's schema out.
+pub(super) fn trigger(system: &SystemContext, owner: &TriggerOwner<'_>, trigger: &Trigger, pretty: bool) -> String {
+    let events = trigger.events;
+    let of = if trigger.columns.is_empty() { String::new() } else { format!(" OF {}", owner.names(&trigger.columns)) };
+    let events = [
+        (events.insert, "INSERT".to_owned()),
+        (events.delete, "DELETE".to_owned()),
+        (events.update, format!("UPDATE{of}")),
+        (events.truncate, "TRUNCATE".to_owned()),
+    ];
+    let events: Vec<String> = events.into_iter().filter(|(is_fired, _)| *is_fired).map(|(_, event)| event).collect();
+    let name = match schema_name(&system.catalog, owner.schema) {
+        Some(schema) if !pretty => qualified(schema, owner.name),
+        _ => quote_ident(owner.name),
+    };
+    let timing = match (trigger.is_before, trigger.is_instead) {
+        (true, _) => "BEFORE",
+        (_, true) => "INSTEAD OF",
+        _ => "AFTER",
+    };
+    let constraint = if trigger.constraint.is_some() { "CONSTRAINT " } else { "" };
+    let deferral = trigger.constraint.map_or("", |timing| match (timing.is_deferrable, timing.initially_deferred) {
+        (false, _) => " NOT DEFERRABLE INITIALLY IMMEDIATE",
+        (true, false) => " DEFERRABLE INITIALLY IMMEDIATE",
+        (true, true) => " DEFERRABLE INITIALLY DEFERRED",
+    });
+    let transition = |word: &str, name: &Option<String>| name.as_ref().map(|name| format!(" {word} TABLE AS {}", quote_ident(name)));
+    let transition = [transition("OLD", &trigger.old_table), transition("NEW", &trigger.new_table)].into_iter().flatten();
+    let transition: String = transition.collect();
+    let referencing = if transition.is_empty() { transition } else { format!(" REFERENCING{transition}") };
+    let level = if trigger.is_row { "ROW" } else { "STATEMENT" };
+    let rows: Rows<'_> = &[("old", &owner.columns), ("new", &owner.columns)];
+    let shown = |text: &String| format!(" WHEN ({})", expression(system, rows, text, None, pretty).text);
+    let when = trigger.condition.as_ref().map(shown).unwrap_or_default();
+    let (trigger_name, events, call) = (quote_ident(&trigger.name), events.join(" OR "), trigger_call(system, trigger));
+    format!(
+        "CREATE {constraint}TRIGGER {trigger_name} {timing} {events} ON {name}{deferral}{referencing} FOR EACH {level}{when} EXECUTE FUNCTION {call}"
+    )
+}
+
+/// The function with its arguments.
+pub(super) fn trigger_call(system: &SystemContext, trigger: &Trigger) -> String {
+    let name = system.object_name(Scalar::Regproc, trigger.function.0);
+    let arguments: Vec<String> = trigger.arguments.iter().map(|argument| types::quoting::quote_literal(argument)).collect();
+    format!("{}({})", name.unwrap_or_default(), arguments.join(", "))
+}
+
+/// An expression of a table as PostgreSQL writes it; as it was written, when that cannot be told. `ty`: what a constant without a type is read as.
+pub(super) fn expression(system: &SystemContext, rows: Rows<'_>, stored: &str, ty: Option<SqlType>, pretty: bool) -> Definition {
+    let deparser = Deparser { view: system.schema_view(), settings: &system.settings, pretty };
+    let as_written = |_| Definition { text: stored.to_owned(), is_name_or_call: false };
+    // A domain's constants are of its base type.
+    let shown = deparser.expression(stored, rows, ty.map(SqlType::without_alias)).unwrap_or_else(as_written);
+    Definition { text: with_names(system, &shown.text), ..shown }
+}
+
+/// The text with names in place of the references by oid that are left in it.
+pub(super) fn with_names(system: &SystemContext, text: &str) -> String {
+    let mut parts = text.split(REFERENCE);
+    let mut out = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (number, rest) = part.split_at(part.bytes().take_while(u8::is_ascii_digit).count());
+        let named = number.parse().ok().map(Oid).and_then(|oid| match rest.as_bytes() {
+            [b'\'', ..] => Some((format!("'{}'", label_name(&system.catalog, oid)?.replace('\'', "''")), &rest[1..])),
+            // Functions, operators and types have a name after the reference; `readable` knows them.
+            [b'"', b'.', ..] => None,
+            [b'"', ..] => Some((system.relation_name(oid)?, &rest[1..])),
+            _ => None,
+        });
+        match named.or_else(|| Some(("ONLY ".to_owned(), part.strip_prefix(&ONLY[1..])?.strip_prefix("\".")?))) {
+            Some((name, rest)) => {
+                // The opening quote.
+                out.pop();
+                out.push_str(&name);
+                out.push_str(rest);
+            }
+            None => out.push_str(&format!("{REFERENCE}{part}")),
+        }
+    }
+    readable(&out, &system.settings)
+}
+
+fn label_name(catalog: &CatalogState, label: Oid) -> Option<&str> {
+    let enums = catalog.all_user_types().filter_map(|ty| if let UserTypeKind::Enum(of) = ty.kind { Some(of.definition()) } else { None });
+    enums.flat_map(|of| &of.labels).find(|found| found.oid == label).map(|found| found.name.as_str())
+}
+
+/// The same over the columns of a table.
+pub(super) fn of_table(system: &SystemContext, table: &Table, stored: &str, ty: Option<SqlType>, pretty: bool) -> Definition {
+    expression(system, &[("", &columns(table))], stored, ty, pretty)
+}
+
+fn columns(table: &Table) -> Vec<(String, SqlType)> {
+    table.visible_columns().map(|column| (column.name.clone(), column.ty)).collect()
+}
+
+/// An indexed expression: in parentheses, unless it is a column or a call.
+fn computed(system: &SystemContext, table: &Table, text: &str, pretty: bool) -> String {
+    let shown = of_table(system, table, text, None, pretty);
+    if shown.is_name_or_call { shown.text } else { format!("({})", shown.text) }
+}
+
+/// One column of an index, counted from 1, without its order, as `pg_get_indexdef(oid, n, …)` answers.
+pub(super) fn index_column(system: &SystemContext, index: &ListedIndex<'_>, number: i32, pretty: bool) -> Option<String> {
+    let at = usize::try_from(number).ok()?.checked_sub(1)?;
+    if let Some(expression) = index.columns.get(at).and_then(|column| column.expression.as_ref()) {
+        return Some(computed(system, index.table, &expression.text, pretty));
+    }
+    let attnum = index.attnums().nth(at)?;
+    index.table.column(attnum).map(|c| quote_ident(&c.name))
+}
+
+/// `PRIMARY KEY (…)` or `UNIQUE (…)`.
+pub(super) fn unique(table: &Table, is_primary: bool, columns: &[i16], index: Option<&Index>) -> String {
+    let kind = match (is_primary, index.is_some_and(|index| index.nulls_not_distinct)) {
+        (true, _) => "PRIMARY KEY",
+        (false, true) => "UNIQUE NULLS NOT DISTINCT",
+        (false, false) => "UNIQUE",
+    };
+    let include = index.filter(|index| !index.include.is_empty()).map(|index| format!(" INCLUDE ({})", names(table, &index.include)));
+    format!("{kind} ({}){}", names(table, columns), include.unwrap_or_default())
+}
+
+/// `CHECK ((…))`; with one pair of parentheses in pretty form.
+fn check(system: &SystemContext, rows: Rows<'_>, condition: &str, pretty: bool) -> String {
+    format!("CHECK ({})", expression(system, rows, condition, None, pretty).text)
+}
+
+/// That of a domain.
+pub(super) fn domain_check(system: &SystemContext, ty: SqlType, condition: &str, pretty: bool) -> String {
+    check(system, &[(DOMAIN, &[(VALUE.to_owned(), ty)])], condition, pretty)
+}
+
+/// That of a table.
+pub(super) fn table_check(system: &SystemContext, table: &Table, condition: &str, pretty: bool) -> String {
+    check(system, &[("", &columns(table))], condition, pretty)
+}
+
+/// `RANGE (a, b)`
+pub(super) fn partition_key(table: &Table) -> Option<String> {
+    let key = table.partition_key.as_ref().filter(|key| key.is_divided)?;
+    Some(format!("{} ({})", key.strategy.keyword(), names(table, &key.columns)))
+}
+
+/// `FOREIGN KEY (…) REFERENCES … (…)`, with what differs from the defaults.
+pub(super) fn foreign_key(system: &SystemContext, table: &Table, key: &ForeignKey) -> Option<String> {
+    let parent = system.catalog.table(key.referenced)?;
+    let (columns, referenced) = (names(table, &key.columns), names(&parent, &key.referenced_columns));
+    let mut text = format!("FOREIGN KEY ({columns}) REFERENCES {}({referenced})", system.relation_name(parent.oid)?);
+    if key.is_full {
+        text.push_str(" MATCH FULL");
+    }
+    let rule = |action| match action {
+        ReferentialAction::NoAction => None,
+        ReferentialAction::Restrict => Some("RESTRICT"),
+        ReferentialAction::Cascade => Some("CASCADE"),
+        ReferentialAction::SetNull => Some("SET NULL"),
+        ReferentialAction::SetDefault => Some("SET DEFAULT"),
+    };
+    if let Some(rule) = rule(key.on_update) {
+        text.push_str(&format!(" ON UPDATE {rule}"));
+    }
+    if let Some(rule) = rule(key.on_delete) {
+        text.push_str(&format!(" ON DELETE {rule}"));
+    }
+    if !key.set_columns.is_empty() {
+        text.push_str(&format!(" ({})", names(table, &key.set_columns)));
+    }
+    for (is_said, words) in
+        [(key.is_deferrable, " DEFERRABLE"), (key.initially_deferred, " INITIALLY DEFERRED"), (!key.is_validated, " NOT VALID")]
+    {
+        if is_said {
+            text.push_str(words);
+        }
+    }
+    Some(text)
+}
+
+fn names(table: &Table, attnums: &[i16]) -> String {
+    let names: Vec<String> = attnums.iter().filter_map(|a| table.column(*a)).map(|c| quote_ident(&c.name)).collect();
+    names.join(", ")
+}
+
+fn column(system: &SystemContext, table: &Table, column: &IndexColumn, method: &str, pretty: bool) -> String {
+    let mut text = match &column.expression {
+        Some(expression) => computed(system, table, &expression.text, pretty),
+        None => table.column(column.attnum).map(|c| quote_ident(&c.name)).unwrap_or_default(),
+    };
+    let own = table.column(column.attnum).and_then(|c| c.collation);
+    if let Some(collation) = column.collation.filter(|collation| Some(*collation) != own && collation.definition().name != "default") {
+        text.push_str(&format!(" COLLATE {}", system.object_name(Scalar::Regcollation, collation.definition().oid.0).unwrap_or_default()));
+    }
+    // The usual class of a type is not named.
+    let is_usual = |class: &&str| !class.contains("pattern") && operator_classes::named(method, class).is_none_or(|class| class.is_default);
+    if let Some(class) = column.operator_class.as_deref().filter(|class| !is_usual(class)) {
+        text.push_str(&format!(" {class}"));
+    }
+    if column.descending {
+        text.push_str(" DESC");
+    }
+    // What is not said follows the direction.
+    match (column.descending, column.nulls_first) {
+        (true, false) => text.push_str(" NULLS LAST"),
+        (false, true) => text.push_str(" NULLS FIRST"),
+        _ => {}
+    }
+    text
+}

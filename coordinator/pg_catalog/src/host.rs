@@ -1,0 +1,94 @@
+//! This crate as the crates below it see it.
+
+use std::sync::Arc;
+
+use catalog::objects::Sequence;
+use common::types::Scalar;
+use datafusion::datasource::provider_as_source;
+use datafusion::logical_expr::LogicalPlan;
+use executor::hosts::CatalogFunctions;
+use executor::routine_calls::Caller;
+use executor::session::SessionState;
+use functions::context::CatalogLookup;
+use futures::future::BoxFuture;
+use query::context::StatementContext;
+use schema::built_in::definitions;
+use schema::schema_view::{SchemaView, SystemCatalog};
+use sql::schema::{ColumnInfo, RelationInfo, RelationKind};
+
+use crate::context::SystemContext;
+use crate::{provider, sequence_row};
+
+/// The system relations and the functions that read the catalog.
+pub struct PgCatalog;
+
+impl SystemCatalog for PgCatalog {
+    fn relation(&self, schema: &str, name: &str) -> Option<RelationInfo> {
+        let relation = definitions::named(schema, name)?;
+        let columns = relation.columns.iter().zip(1..).map(|(column, attnum)| ColumnInfo {
+            name: column.name.to_owned(),
+            ty: column.ty,
+            not_null: column.not_null,
+            attnum,
+            default: None,
+            generated: None,
+            generation: None,
+            collation: None,
+        });
+        Some(RelationInfo {
+            oid: relation.oid,
+            schema: schema.to_owned(),
+            name: name.to_owned(),
+            kind: RelationKind::SystemView,
+            columns: columns.collect(),
+            unique_keys: Vec::new(),
+            checks: Vec::new(),
+            view: None,
+            tree: None,
+            is_divided: false,
+            source: provider_as_source(Arc::new(provider::SystemView::new(relation))),
+        })
+    }
+
+    fn sequence_relation(&self, sequence: &Sequence, schema: &str) -> RelationInfo {
+        let column = |name: &str, ty: Scalar, attnum| ColumnInfo {
+            name: name.to_owned(),
+            ty: ty.into(),
+            not_null: true,
+            attnum,
+            default: None,
+            generated: None,
+            generation: None,
+            collation: None,
+        };
+        RelationInfo {
+            oid: sequence.oid,
+            schema: schema.to_owned(),
+            name: sequence.name.clone(),
+            kind: RelationKind::Sequence,
+            columns: vec![column("last_value", Scalar::Int8, 1), column("log_cnt", Scalar::Int8, 2), column("is_called", Scalar::Bool, 3)],
+            unique_keys: Vec::new(),
+            checks: Vec::new(),
+            view: None,
+            tree: None,
+            is_divided: false,
+            source: provider_as_source(Arc::new(sequence_row::SequenceRow::new(sequence.oid))),
+        }
+    }
+}
+
+impl CatalogFunctions for PgCatalog {
+    fn lookup(&self, session: &SessionState, view: &SchemaView) -> Arc<dyn CatalogLookup> {
+        Arc::new(SystemContext::new(session, view))
+    }
+
+    fn prefetch<'a>(&self, plan: &'a LogicalPlan, statement: &'a StatementContext) -> BoxFuture<'a, ()> {
+        Box::pin(SystemContext::prepare(plan, statement))
+    }
+
+    fn route_calls(&self, statement: &StatementContext, caller: Caller) {
+        if let Some(context) = SystemContext::of(statement) {
+            *context.caller.lock() = Some(caller);
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! Settings, and the sessions of all coordinators.
+
+use catalog::privileges::Members;
+use catalog::roles::READ_ALL_STATS;
+use common::datum::Datum;
+use common::ids::{Oid, WorkerId};
+use common::interval::Interval;
+use executor::session::prepared_statements::PreparedStatement;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use rpc::coordinator_api::{ActivityState, SessionInfo};
+use rpc::locks::LockWaiter;
+use schema::built_in::definitions::PG_CATALOG;
+use schema::built_in::lookup::EXTENSIONS;
+use types::format_settings::TimeZone;
+
+use super::locks::{all_waits, lock_type, transaction_number};
+use super::{FALSE, NULL, Reading, Row, oid, text};
+use crate::roles::{OWNER_OID, role_oid};
+
+pub(super) fn pg_settings(reading: &Reading<'_>) -> Vec<Row> {
+    let parameters = &reading.system.parameters;
+    let row = |known: schema::settings::DescribedSetting| {
+        let source = if known.value == known.default { "default" } else { "session" };
+        let words = known.words.map_or(NULL, |words| Datum::Array(words.iter().map(|word| text(*word)).collect()));
+        vec![
+            text(known.name),
+            text(known.value.clone()),
+            if known.unit.is_empty() { NULL } else { text(known.unit) },
+            text(known.category),
+            text(known.description),
+            NULL, // extra_desc
+            text(known.context),
+            text(known.kind),
+            text(source),
+            known.bounds.as_ref().map_or(NULL, |(low, _)| text(low.clone())),
+            known.bounds.as_ref().map_or(NULL, |(_, high)| text(high.clone())),
+            words,
+            text(known.default),
+            text(known.reset),
+            NULL, // sourcefile
+            NULL, // sourceline
+            FALSE,
+        ]
+    };
+    parameters.described().map(row).collect()
+}
+
+/// The extensions that are accepted: their functions are there.
+pub(super) fn pg_available_extensions(_: &Reading<'_>) -> Vec<Row> {
+    let row = |(name, version, comment): &(&str, &str, &str)| vec![text(*name), text(*version), text(*version), text(*comment)];
+    EXTENSIONS.iter().map(row).collect()
+}
+
+/// To tools, the schema `partita` is an extension's: they leave it out of dumps and of what they compare.
+pub(super) const PARTITA: Oid = Oid(13560);
+
+/// Those that are there without being asked for.
+pub(super) fn pg_extension(_: &Reading<'_>) -> Vec<Row> {
+    let row = |(extension, name, schema): (u32, &str, Oid)| {
+        vec![Datum::Oid(extension), text(name), oid(OWNER_OID), oid(schema), FALSE, text("1.0"), NULL, NULL]
+    };
+    [(13559, "plpgsql", PG_CATALOG), (PARTITA.0, "partita", Oid(9900))].map(row).into()
+}
+
+/// The cursors of the session.
+pub(super) fn pg_cursors(reading: &Reading<'_>) -> Vec<Row> {
+    let row = |cursor: &std::sync::Arc<executor::cursors::Cursor>| {
+        vec![
+            text(cursor.name.clone()),
+            text(&*cursor.statement),
+            Datum::Bool(cursor.is_holdable),
+            Datum::Bool(cursor.is_binary),
+            Datum::Bool(cursor.is_scrollable),
+            Datum::Timestamp(cursor.created_micros),
+        ]
+    };
+    reading.system.cursors.all().iter().map(row).collect()
+}
+
+/// The prepared statements of the session.
+pub(super) fn pg_prepared_statements(reading: &Reading<'_>) -> Vec<Row> {
+    let row = |(name, statement): (String, PreparedStatement)| {
+        vec![
+            text(name),
+            text(statement.prepared.statement.source()),
+            Datum::Timestamp(statement.created_micros),
+            Datum::Array(statement.prepared.bound.parameters.iter().map(|ty| Datum::Oid(ty.oid().0)).collect()),
+            Datum::Bool(statement.from_sql),
+            Datum::Int8(0),
+            Datum::Int8(0),
+        ]
+    };
+    reading.system.prepared.named().into_iter().map(row).collect()
+}
+
+/// The sessions of all coordinators.
+pub(super) fn pg_stat_activity(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
+    async move {
+        let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
+        let (waits, sessions) = tokio::join!(all_waits(coordinator), coordinator.all_sessions());
+        sessions.iter().map(|session| session_row(&reading, session, &waits)).collect()
+    }
+    .boxed()
+}
+
+pub(super) fn pg_stat_ssl(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
+    of_each_session(reading, |reading, session| match &session.tls {
+        _ if !is_open(reading, session) => vec![Datum::Int4(session.pid), NULL],
+        None => vec![Datum::Int4(session.pid), FALSE],
+        Some(tls) => {
+            let client = tls.client_dn.as_ref().map_or(NULL, text);
+            vec![Datum::Int4(session.pid), Datum::Bool(true), text(&tls.version), text(&tls.cipher), Datum::Int4(tls.bits), client]
+        }
+    })
+}
+
+pub(super) fn pg_stat_gssapi(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
+    of_each_session(reading, |_, session| vec![Datum::Int4(session.pid), FALSE, NULL, FALSE])
+}
+
+fn of_each_session<'a>(reading: Reading<'a>, row: fn(&Reading<'_>, &SessionInfo) -> Row) -> BoxFuture<'a, Vec<Row>> {
+    async move {
+        let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
+        coordinator.all_sessions().await.iter().map(|session| row(&reading, session)).collect()
+    }
+    .boxed()
+}
+
+/// No log is archived.
+pub(super) fn pg_stat_archiver(_: &Reading<'_>) -> Vec<Row> {
+    vec![vec![Datum::Int8(0), NULL, NULL, Datum::Int8(0)]]
+}
+
+/// A row of what nobody counts.
+pub(super) fn uncounted(_: &Reading<'_>) -> Vec<Row> {
+    vec![Vec::new()]
+}
+
+fn session_row(reading: &Reading<'_>, session: &SessionInfo, waits: &[(WorkerId, LockWaiter)]) -> Row {
+    let time = |micros: Option<i64>| micros.map_or(NULL, Datum::Timestamp);
+    let wait = waits.iter().find(|(_, wait)| wait.owner.session == session.pid);
+    let (wait_type, wait_event) = match (session.state, wait) {
+        (ActivityState::Active, Some((_, wait))) => (text("Lock"), text(lock_type(wait.target))),
+        (ActivityState::Active, None) => (NULL, NULL),
+        _ => (text("Client"), text("ClientRead")),
+    };
+    let transaction = wait.and_then(|(_, wait)| wait.owner.transaction);
+    let (address, port) = match session.client_address.rsplit_once(':') {
+        Some((address, port)) => (text(address.trim_matches(['[', ']'])), port.parse().map_or(NULL, Datum::Int4)),
+        // A Unix socket.
+        None => (NULL, Datum::Int4(-1)),
+    };
+    let user = role_oid(reading.catalog, &session.user);
+    let row = vec![
+        reading.catalog.database_named(&session.database).map_or(NULL, |database| oid(database.oid)),
+        text(&session.database),
+        Datum::Int4(session.pid),
+        NULL, // leader_pid
+        oid(user),
+        text(&session.user),
+        text(&session.application_name),
+        address,
+        NULL, // client_hostname
+        port,
+        time(Some(session.started_micros)),
+        time(session.transaction_micros),
+        time(session.query_micros),
+        time(Some(session.state_micros)),
+        wait_type,
+        wait_event,
+        text(session.state.name()),
+        transaction.map_or(NULL, transaction_number),
+        NULL, // backend_xmin
+        NULL, // query_id
+        text(&session.query),
+        text("client backend"),
+    ];
+    if is_open(reading, session) { row } else { redact(row) }
+}
+
+/// Whether the reader may see the details of a session.
+fn is_open(reading: &Reading<'_>, session: &SessionInfo) -> bool {
+    let role = reading.system.settings.role;
+    reading.catalog.has_rights_of(role, role_oid(reading.catalog, &session.user)) || reading.catalog.has_rights_of(role, READ_ALL_STATS)
+}
+
+/// What is told of a session to those that it does not concern.
+fn redact(mut row: Row) -> Row {
+    const CLIENT_ADDRESS: usize = 7;
+    const STATE: usize = 16;
+    row[CLIENT_ADDRESS..=STATE].fill(NULL);
+    let last = row.len() - 1;
+    row[last] = NULL;
+    row[last - 1] = text("<insufficient privilege>");
+    row
+}
+
+pub(super) fn pg_timezone_abbrevs(reading: &Reading<'_>) -> Vec<Row> {
+    let now = reading.system.settings.statement_micros;
+    let row = |(name, offset, is_dst): (&str, i32, bool)| vec![text(name), zone_offset(offset), Datum::Bool(is_dst)];
+    types::zone::abbreviations(now).map(row).collect()
+}
+
+fn zone_offset(seconds: i32) -> Datum {
+    Datum::Interval(Interval { months: 0, days: 0, micros: i64::from(seconds) * 1_000_000 })
+}
+
+pub(super) fn pg_timezone_names(reading: &Reading<'_>) -> Vec<Row> {
+    let now = reading.system.settings.statement_micros;
+    let row = |name: &str| {
+        let zone = types::zone::named(name)?;
+        let moment = types::zone::moment(TimeZone::Named(zone), now);
+        Some(vec![text(name), text(moment.abbreviation.clone()), zone_offset(moment.offset), Datum::Bool(moment.is_dst)])
+    };
+    types::zone::names().filter_map(row).collect()
+}

@@ -1,0 +1,209 @@
+//! Indexes and constraints.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use catalog::objects::{Check, Enforcement, ForeignKey, ReferentialAction, Table, UniqueConstraint};
+use catalog::state::CatalogState;
+use common::datum::Datum;
+use common::ids::Oid;
+use common::user_types::{DomainCheck, UserType};
+use schema::built_in::objects::{self, ListedIndex};
+use schema::built_in::pg_type;
+
+use super::{FALSE, NONE, NULL, Reading, Row, TRUE, count, int2s, oid, relations, text, types};
+use crate::context::SystemContext;
+use crate::definition_text;
+
+pub(super) fn pg_index(reading: &Reading<'_>) -> Vec<Row> {
+    objects::indexes(reading.catalog).map(|index| index_row(reading.system, &index)).collect()
+}
+
+fn index_row(system: &SystemContext, index: &ListedIndex<'_>) -> Row {
+    let (keys, bits) = relations::index_keys(index);
+    let column_types: Vec<_> = index.named_columns().take(index.columns.len()).map(|(_, ty)| ty).collect();
+    let shown = |text: &str| definition_text::of_table(system, index.table, text, None, false).text;
+    let expressions: Vec<String> = index.columns.iter().filter_map(|c| Some(shown(&c.expression.as_ref()?.text))).collect();
+    let predicate = index.index.and_then(|index| index.predicate.as_ref());
+    let collations = column_types.iter().map(|ty| pg_type::by_oid(ty.without_alias().oid()).map_or(NONE, |f| oid(f.collation)));
+    let named = index.columns.iter().map(|column| column.operator_class.as_deref());
+    let classes = column_types.iter().zip(named).map(|(ty, name)| oid(types::class_of(index.method(), name, *ty)));
+    vec![
+        oid(index.oid),
+        oid(index.table.oid),
+        count(index.columns.len() + index.include.len()),
+        count(index.columns.len()),
+        Datum::Bool(index.unique),
+        Datum::Bool(index.nulls_not_distinct()),
+        Datum::Bool(index.is_primary()),
+        FALSE, // indisexclusion
+        Datum::Bool(index.constraint.is_none_or(|unique| index.table.timing_of(unique).is_none())),
+        FALSE, // indisclustered
+        Datum::Bool(index.ready),
+        FALSE, // indcheckxmin
+        TRUE,  // indisready: every write maintains it
+        TRUE,  // indislive
+        FALSE, // indisreplident
+        keys,
+        Datum::Array(collations.collect()),
+        Datum::Array(classes.collect()),
+        bits,
+        if expressions.is_empty() { NULL } else { text(expressions.join(", ")) },
+        predicate.map_or(NULL, |predicate| text(shown(&predicate.text))),
+    ]
+}
+
+pub(super) fn pg_constraint(reading: &Reading<'_>) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for table in reading.catalog.tables() {
+        rows.extend(table.checks.iter().map(|check| check_row(table, check)));
+        rows.extend(table.uniques.iter().map(|unique| unique_row(table, unique)));
+        rows.extend(table.foreign_keys.iter().map(|key| foreign_key_row(reading.catalog, table, key)));
+    }
+    for ty in reading.catalog.all_user_types() {
+        rows.extend(ty.domain().into_iter().flat_map(|domain| &domain.checks).map(|check| domain_row(ty, check)));
+    }
+    rows
+}
+
+/// The oids of all constraints but those that are relations too.
+pub(super) fn all(state: &CatalogState) -> HashSet<Oid> {
+    let of_table = |table: &Arc<Table>| -> Vec<Oid> {
+        let checks = table.checks.iter().map(|check| check.oid);
+        checks.chain(table.uniques.iter().map(|unique| unique.oid)).chain(table.foreign_keys.iter().map(|key| key.oid)).collect()
+    };
+    let domains = state.all_user_types().filter_map(|ty| ty.domain()).flat_map(|domain| &domain.checks).map(|check| check.oid);
+    state.tables().flat_map(of_table).chain(domains).collect()
+}
+
+fn domain_row(ty: &UserType, check: &DomainCheck) -> Row {
+    let mut row = constraint_row((ty.schema, Oid(0)), (check.oid, &check.name, "c"), Oid(0), FALSE, NULL, text(&check.expression));
+    row[8] = oid(ty.oid);
+    row
+}
+
+/// The index that enforces a unique constraint.
+pub(super) fn enforcing_index(unique: &UniqueConstraint) -> Oid {
+    match unique.enforced_by {
+        Enforcement::TableKey => unique.oid,
+        Enforcement::Index(index) => index,
+    }
+}
+
+fn check_row(table: &Table, check: &Check) -> Row {
+    let columns = columns_of(table, check);
+    let keys = if columns.is_empty() { NULL } else { int2s(columns.into_iter()) };
+    let mut row = constraint_row((table.schema, table.oid), (check.oid, &check.name, "c"), Oid(0), FALSE, keys, text(&check.expression));
+    row[6] = Datum::Bool(!check.not_valid);
+    row[15] = Datum::Bool(!check.inheritance.is_inherited_only);
+    row[16] = Datum::Int4(i32::from(check.inheritance.parents));
+    row[17] = Datum::Bool(check.no_inherit);
+    row
+}
+
+fn unique_row(table: &Table, unique: &UniqueConstraint) -> Row {
+    let kind = if unique.is_primary { "p" } else { "u" };
+    let keys = int2s(unique.columns.iter().copied());
+    let mut row = constraint_row((table.schema, table.oid), (unique.oid, &unique.name, kind), enforcing_index(unique), TRUE, keys, NULL);
+    if let Some(timing) = table.timing_of(unique) {
+        (row[4], row[5]) = (Datum::Bool(timing.is_deferrable), Datum::Bool(timing.initially_deferred));
+    }
+    row
+}
+
+/// The letter of an action.
+fn action(action: ReferentialAction) -> &'static str {
+    match action {
+        ReferentialAction::NoAction => "a",
+        ReferentialAction::Restrict => "r",
+        ReferentialAction::Cascade => "c",
+        ReferentialAction::SetNull => "n",
+        ReferentialAction::SetDefault => "d",
+    }
+}
+
+fn foreign_key_row(state: &CatalogState, table: &Table, key: &ForeignKey) -> Row {
+    let mut row =
+        constraint_row((table.schema, table.oid), (key.oid, &key.name, "f"), key.unique, TRUE, int2s(key.columns.iter().copied()), NULL);
+    row[4] = Datum::Bool(key.is_deferrable);
+    row[5] = Datum::Bool(key.initially_deferred);
+    row[6] = Datum::Bool(key.is_validated);
+    row[11] = oid(key.referenced);
+    row[12] = text(action(key.on_update));
+    row[13] = text(action(key.on_delete));
+    row[14] = text(if key.is_full { "f" } else { "s" });
+    row[19] = int2s(key.referenced_columns.iter().copied());
+    let parent = state.table(key.referenced);
+    let column = |table: Option<&Table>, attnum: &i16| table.and_then(|table| table.column(*attnum)).map(|column| column.ty);
+    let pairs = key.columns.iter().zip(&key.referenced_columns);
+    let types: Vec<_> = pairs.filter_map(|(from, to)| Some((column(Some(table), from)?, column(parent.as_deref(), to)?))).collect();
+    // Where no operator compares the two types, the referencing value is cast.
+    let mixed = types
+        .iter()
+        .map(|(from, to)| schema::built_in::functions::equality(*to, *from).or_else(|| schema::built_in::functions::equality(*to, *to)));
+    row[20] = operators(mixed);
+    row[21] = operators(types.iter().map(|(_, to)| schema::built_in::functions::equality(*to, *to)));
+    row[22] = operators(types.iter().map(|(from, _)| schema::built_in::functions::equality(*from, *from)));
+    if !key.set_columns.is_empty() {
+        row[23] = int2s(key.set_columns.iter().copied());
+    }
+    row
+}
+
+fn operators(operators: impl Iterator<Item = Option<Oid>>) -> Datum {
+    Datum::Array(operators.map(|operator| oid(operator.unwrap_or(Oid(0)))).collect())
+}
+
+fn constraint_row(
+    (schema, table): (Oid, Oid),
+    (constraint, name, kind): (Oid, &str, &str),
+    index: Oid,
+    no_inherit: Datum,
+    keys: Datum,
+    expression: Datum,
+) -> Row {
+    vec![
+        oid(constraint),
+        text(name),
+        oid(schema),
+        text(kind),
+        FALSE, // condeferrable
+        FALSE, // condeferred
+        TRUE,  // convalidated
+        oid(table),
+        NONE, // contypid
+        oid(index),
+        NONE,      // conparentid
+        NONE,      // confrelid
+        text(" "), // confupdtype
+        text(" "), // confdeltype
+        text(" "), // confmatchtype
+        TRUE,      // conislocal
+        Datum::Int4(0),
+        no_inherit,
+        keys,
+        NULL, // confkey
+        NULL, // conpfeqop
+        NULL, // conppeqop
+        NULL, // conffeqop
+        NULL, // confdelsetcols
+        NULL, // conexclop
+        expression,
+    ]
+}
+
+/// The columns that a check names, found by its words: the text is the only form that is kept.
+pub(super) fn columns_of(table: &Table, check: &Check) -> Vec<i16> {
+    let tokens = sqlparser::tokenizer::Tokenizer::new(&sqlparser::dialect::PostgreSqlDialect {}, &check.expression).tokenize();
+    let mut columns = Vec::new();
+    for token in tokens.unwrap_or_default() {
+        let sqlparser::tokenizer::Token::Word(word) = token else { continue };
+        let name = if word.quote_style.is_some() { word.value } else { word.value.to_ascii_lowercase() };
+        if let Some(column) = table.column_named(&name)
+            && !columns.contains(&column.attnum)
+        {
+            columns.push(column.attnum);
+        }
+    }
+    columns
+}

@@ -1,0 +1,105 @@
+//! Roles and tablespaces.
+
+use catalog::roles::{LoginSettings, Role};
+use common::datum::Datum;
+use common::ids::Oid;
+
+use super::{NULL, Reading, Row, databases, oid, text};
+use crate::roles::{self, OWNER_OID};
+
+/// PostgreSQL's oid of the tablespace pg_default.
+pub(crate) const PG_DEFAULT: Oid = Oid(1663);
+
+/// Whether a tablespace has that oid.
+pub(super) fn is_tablespace(wanted: u32) -> bool {
+    wanted == PG_DEFAULT.0
+}
+
+/// `{name=value, …}`.
+fn configuration(settings: Option<&std::sync::Arc<LoginSettings>>) -> Datum {
+    let values =
+        |settings: &std::sync::Arc<LoginSettings>| settings.values.iter().map(|(name, value)| text(format!("{name}={value}"))).collect();
+    settings.map_or(NULL, |settings| Datum::Array(values(settings)))
+}
+
+fn valid_until(role: &Role) -> Datum {
+    role.valid_until.map_or(NULL, Datum::Timestamp)
+}
+
+pub(super) fn pg_authid(reading: &Reading<'_>) -> Vec<Row> {
+    let row = |role: &Role| {
+        let a = role.attributes;
+        let mut row = vec![oid(role.oid), text(&role.name)];
+        let attributes = [a.superuser, a.inherit, a.create_role, a.create_database, a.login, a.replication, a.bypass_row_security];
+        row.extend(attributes.map(Datum::Bool));
+        row.extend([Datum::Int4(role.connection_limit), role.password.as_ref().map_or(NULL, text), valid_until(role)]);
+        row
+    };
+    reading.catalog.roles().map(|role| row(role)).collect()
+}
+
+pub(super) fn pg_roles(reading: &Reading<'_>) -> Vec<Row> {
+    let row = |role: &Role| {
+        let a = role.attributes;
+        let mut row = vec![text(&role.name)];
+        row.extend([a.superuser, a.inherit, a.create_role, a.create_database, a.login, a.replication].map(Datum::Bool));
+        row.extend([Datum::Int4(role.connection_limit), text("********"), valid_until(role), Datum::Bool(a.bypass_row_security)]);
+        row.extend([configuration(reading.catalog.login_settings_of(Oid(0), role.oid)), oid(role.oid)]);
+        row
+    };
+    reading.catalog.roles().map(|role| row(role)).collect()
+}
+
+fn users(reading: &Reading<'_>, password: impl Fn(&Role) -> Datum) -> Vec<Row> {
+    let row = |role: &std::sync::Arc<Role>| {
+        let a = role.attributes;
+        let mut row = vec![text(&role.name), oid(role.oid)];
+        row.extend([a.create_database, a.superuser, a.replication, a.bypass_row_security].map(Datum::Bool));
+        row.extend([password(role), valid_until(role), configuration(reading.catalog.login_settings_of(Oid(0), role.oid))]);
+        row
+    };
+    reading.catalog.roles().filter(|role| role.attributes.login).map(row).collect()
+}
+
+pub(super) fn pg_user(reading: &Reading<'_>) -> Vec<Row> {
+    users(reading, |_| text("********"))
+}
+
+pub(super) fn pg_shadow(reading: &Reading<'_>) -> Vec<Row> {
+    users(reading, |role| role.password.as_ref().map_or(NULL, text))
+}
+
+pub(super) fn pg_group(reading: &Reading<'_>) -> Vec<Row> {
+    let row = |role: &std::sync::Arc<Role>| {
+        let members = role.members.iter().map(|member| oid(member.role)).collect();
+        vec![text(&role.name), oid(role.oid), Datum::Array(members)]
+    };
+    reading.catalog.roles().filter(|role| !role.attributes.login).map(row).collect()
+}
+
+pub(super) fn pg_auth_members(reading: &Reading<'_>) -> Vec<Row> {
+    let of = |role: &std::sync::Arc<Role>| {
+        let group = role.oid;
+        let rows = role.members.iter();
+        rows.map(|member| vec![oid(group), oid(member.role), oid(member.grantor), Datum::Bool(member.admin)]).collect::<Vec<_>>()
+    };
+    reading.catalog.roles().flat_map(of).collect()
+}
+
+pub(super) fn pg_db_role_setting(reading: &Reading<'_>) -> Vec<Row> {
+    let row = |settings: &std::sync::Arc<LoginSettings>| vec![oid(settings.database), oid(settings.role), configuration(Some(settings))];
+    reading.catalog.login_settings().map(row).chain(databases::pg_db_role_setting(reading)).collect()
+}
+
+pub(super) fn pg_default_acl(reading: &Reading<'_>) -> Vec<Row> {
+    let said = reading.catalog.default_privileges();
+    said.map(|said| {
+        let kind = text(said.class.letter().to_string().replace('s', "S"));
+        vec![oid(said.oid), oid(said.role), oid(said.schema), kind, roles::shown_acl(reading.catalog, &said.acl)]
+    })
+    .collect()
+}
+
+pub(super) fn pg_tablespace(_: &Reading<'_>) -> Vec<Row> {
+    vec![vec![oid(PG_DEFAULT), text("pg_default"), oid(OWNER_OID)]]
+}

@@ -1,0 +1,41 @@
+//! DO.
+
+use std::sync::Arc;
+
+use common::error::Report;
+use common::sqlstate::SqlState;
+use executor::prepared::Prepared;
+use executor::result::StatementResult;
+use executor::session::SessionState;
+use executor::transaction_control::end_implicit;
+use plpgsql::{Returns, Signature};
+use schema::names::in_statement;
+
+use crate::instance::Instance;
+use crate::interpreter::Interpreter;
+
+/// The name under which errors tell of it.
+const NAME: &str = "inline_code_block";
+
+/// Runs an anonymous block.
+pub async fn execute(session: &mut SessionState, prepared: &Prepared, language: &str, body: &str) -> Result<StatementResult, Report> {
+    match language {
+        "plpgsql" => {}
+        "sql" | "c" | "internal" => {
+            let message = format!("language \"{language}\" does not support inline code execution");
+            return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        other => return Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("language \"{other}\" does not exist"))),
+    }
+    schema::privileges::check_language(&session.state(), session.role(), language)?;
+    let signature = Signature { name: NAME, arguments: &[], others: &[], returns: Returns::Void, returns_set: false };
+    let program = plpgsql::parse(body, &signature).map_err(|error| in_statement(error, body, prepared.statement.source()))?;
+    let instance = Arc::new(Instance::new(session, NAME.to_owned(), program, &[])?);
+    let _depth = session.calls.deeper()?;
+    let is_alone = session.open_block(true);
+    let result = Interpreter::new(session, instance, Vec::new(), is_alone).run().await;
+    let ended = if is_alone { end_implicit(session, result.is_ok()).await } else { Ok(()) };
+    result?;
+    ended?;
+    Ok(StatementResult::Command("DO".into()))
+}

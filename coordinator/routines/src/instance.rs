@@ -1,0 +1,167 @@
+//! A program whose variables have types, and what was made of its pieces of SQL so far.
+
+use std::sync::Arc;
+
+use common::collations::Collation;
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::sqlstate::SqlState;
+use common::types::{Scalar, SqlType};
+use executor::prepared::Prepared;
+use executor::routine_calls::expression::Expression;
+use executor::session::SessionState;
+use functions::context::SessionSettings;
+use functions::domains::Guard;
+use parking_lot::Mutex;
+use plpgsql::tree::{DeclaredType, Program, Variable};
+use schema::target_table::{check_domain, guard};
+use sqlparser::ast::{Ident, ObjectName};
+
+use crate::names::Use;
+use crate::slots::Shape;
+
+/// What is known of a variable before it has a value.
+pub(super) struct Declared {
+    pub(super) shape: Shape,
+    /// Any row may be assigned.
+    pub(super) is_record: bool,
+    /// What the variable's domain wants of a value.
+    pub(super) domain: Option<Guard>,
+}
+
+/// A piece of SQL, bound.
+pub(super) struct Bound {
+    pub(super) prepared: Arc<Prepared>,
+    pub(super) uses: Vec<Use>,
+    /// The type that its value is converted to.
+    pub(super) to: Option<SqlType>,
+    /// For an expression that reads nothing but variables, with its type.
+    pub(super) expression: Option<(Expression, SqlType)>,
+}
+
+/// A program that can be run, again and again.
+pub(crate) struct Instance {
+    /// As contexts of errors tell it.
+    pub(super) name: String,
+    pub(super) program: Program,
+    pub(super) declared: Vec<Declared>,
+    /// Of each variable, where it is not the database's.
+    pub(super) collations: Vec<Option<Collation>>,
+    /// Its text is a stored definition, which may name objects by oid, and not a client's.
+    pub(super) is_generated: bool,
+    bound: Mutex<Vec<Option<Arc<Bound>>>>,
+}
+
+impl Instance {
+    /// Finds the types of the variables. `given` are those of the arguments and of what else the caller brings along.
+    pub(crate) fn new(session: &SessionState, name: String, program: Program, given: &[Shape]) -> Result<Self, Report> {
+        let settings = session.expression_settings();
+        let mut declared: Vec<Declared> = Vec::with_capacity(program.variables.len());
+        for (at, variable) in program.variables.iter().enumerate() {
+            let found = match (&variable.ty, at.checked_sub(1).and_then(|at| given.get(at))) {
+                (DeclaredType::Given, Some(shape)) => {
+                    let domain = match shape {
+                        Shape::Value(ty) => guard(*ty, ty.alias_oid(), &settings)?,
+                        Shape::Row(Some(row)) => guard(Scalar::Row(*row).into(), None, &settings)?,
+                        Shape::Row(None) => None,
+                    };
+                    Declared { shape: *shape, is_record: matches!(shape, Shape::Row(None)), domain }
+                }
+                (DeclaredType::Given, None) => {
+                    let ty = if at == 0 { Scalar::Bool } else { Scalar::Text };
+                    Declared { shape: Shape::Value(ty.into()), is_record: false, domain: None }
+                }
+                _ => declared_type(session, variable, &declared, &settings)?,
+            };
+            declared.push(found);
+        }
+        let fragments = program.fragments;
+        let named =
+            |parts: &Vec<String>| sql::bind::collation::named_collation(&object_name(parts), &settings).map_err(|error| error.report());
+        let collations =
+            program.variables.iter().map(|variable| variable.collation.as_ref().map(named).transpose()).collect::<Result<_, _>>()?;
+        Ok(Self { is_generated: false, name, program, declared, collations, bound: Mutex::new(vec![None; fragments]) })
+    }
+
+    /// The same for a call in a collation, which the variables take that name none.
+    pub(super) fn collated(self, of_call: Option<Collation>) -> Self {
+        Self { collations: self.collations.iter().map(|own| own.or(of_call)).collect(), ..self }
+    }
+
+    /// What was made of a piece of SQL.
+    pub(super) fn bound(&self, fragment: usize) -> Option<Arc<Bound>> {
+        self.bound.lock().get(fragment).cloned().flatten()
+    }
+
+    pub(super) fn keep(&self, fragment: usize, bound: &Arc<Bound>) {
+        if let Some(place) = self.bound.lock().get_mut(fragment) {
+            *place = Some(Arc::clone(bound));
+        }
+    }
+}
+
+fn declared_type(session: &SessionState, variable: &Variable, before: &[Declared], settings: &SessionSettings) -> Result<Declared, Report> {
+    let plain = |ty: SqlType| {
+        let domain = guard(ty, ty.alias_oid(), settings)?;
+        Ok::<_, Report>(Declared { shape: Shape::of(ty), is_record: ty.scalar == Scalar::Record, domain })
+    };
+    Ok(match &variable.ty {
+        DeclaredType::Record => plain(Scalar::Record.into())?,
+        DeclaredType::Cursor | DeclaredType::Given => plain(Scalar::Text.into())?,
+        DeclaredType::Named(text) => {
+            let tree = sql::parse::parse_type(text)?;
+            plain(sql::bind::type_name::sql_type(&tree, settings).map_err(|e| e.report())?)?
+        }
+        DeclaredType::OfVariable(id, parts) => {
+            let shape = before[id.0].shape;
+            match (parts.as_slice(), shape) {
+                ([], Shape::Value(ty)) => plain(ty)?,
+                ([], _) => Declared { shape, is_record: before[id.0].is_record, domain: None },
+                ([column], Shape::Row(Some(row))) => match row.definition().named(column) {
+                    Some((_, attribute)) => plain(attribute.ty)?,
+                    None => return Err(missing_column(column, &variable.name)),
+                },
+                _ => return Err(missing_column(&parts.join("."), &variable.name)),
+            }
+        }
+        DeclaredType::OfColumn(parts) => {
+            let (column, table) = parts
+                .split_last()
+                .filter(|(_, table)| !table.is_empty())
+                .ok_or_else(|| Report::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{}\"", parts.join("."))))?;
+            let relation = relation(session, table, settings)?;
+            let found = relation.columns.iter().find(|known| known.name == *column);
+            plain(found.ok_or_else(|| missing_column(column, &relation.name))?.ty)?
+        }
+        DeclaredType::RowOf(parts) => {
+            let relation = relation(session, parts, settings)?;
+            let ty = session.state().user_types().of_relation(relation.oid).map(|ty| ty.value_type());
+            plain(ty.ok_or_else(|| Report::unsupported(format!("the row type of \"{}\"", relation.name)))?)?
+        }
+    })
+}
+
+fn missing_column(column: &str, relation: &str) -> Report {
+    Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{column}\" of relation \"{relation}\" does not exist"))
+}
+
+fn object_name(parts: &[String]) -> ObjectName {
+    ObjectName::from(parts.iter().map(|part| Ident::with_quote('"', part)).collect::<Vec<_>>())
+}
+
+fn relation(session: &SessionState, parts: &[String], settings: &SessionSettings) -> Result<Arc<sql::schema::RelationInfo>, Report> {
+    sql::find_relation(&object_name(parts), session.view().as_ref(), settings).map_err(|error| error.report())
+}
+
+impl Declared {
+    /// Refuses what the domain of a row's column does not take; `place` is that in the type.
+    pub(super) fn check_column(&self, place: usize, value: &Datum) -> Result<(), Report> {
+        let checked = self.domain.as_ref().map_or(Ok(()), |guard| guard.check_column(place, value));
+        checked.map_err(|error| query::errors::report(&error))
+    }
+
+    /// Refuses what the domain does not take.
+    pub(super) fn check(&self, value: &Datum) -> Result<(), Report> {
+        self.domain.iter().try_for_each(|guard| check_domain(guard, value))
+    }
+}

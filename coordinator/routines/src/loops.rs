@@ -1,0 +1,205 @@
+//! Loops.
+
+use common::datum::Datum;
+use common::error::Report;
+use common::sqlstate::SqlState;
+use common::types::{Scalar, SqlType};
+use plpgsql::tree::{Fragment, Loop, Over, Query, Statement, Target, Targets, VariableId};
+
+use crate::interpreter::{Flow, Interpreter};
+use crate::slots::Slot;
+
+/// What a loop does after its body has ended.
+enum After {
+    Next,
+    Leave(Flow),
+}
+
+/// What a flow that comes out of a loop's body means to the loop.
+fn after(flow: Flow, label: Option<&String>) -> After {
+    match &flow {
+        Flow::Next | Flow::Continue(None) => After::Next,
+        Flow::Continue(of) if of.as_ref() == label => After::Next,
+        Flow::Exit(None) => After::Leave(Flow::Next),
+        Flow::Exit(of) if of.as_ref() == label => After::Leave(Flow::Next),
+        Flow::Exit(_) | Flow::Continue(_) | Flow::Return => After::Leave(flow),
+    }
+}
+
+impl Interpreter<'_> {
+    pub(super) async fn run_loop(&mut self, of: &Loop) -> Result<Flow, Report> {
+        let (label, body) = (of.label.as_ref(), of.statements.as_slice());
+        match &of.over {
+            Over::Forever => loop {
+                if let After::Leave(flow) = after(self.statements(body).await?, label) {
+                    return Ok(flow);
+                }
+            },
+            Over::While(condition) => {
+                while self.holds(condition).await? {
+                    if let After::Leave(flow) = after(self.statements(body).await?, label) {
+                        return Ok(flow);
+                    }
+                }
+                Ok(Flow::Next)
+            }
+            Over::Integers { variable, from, to, by, is_reverse } => {
+                let from = self.bound_of_loop(from, "lower bound").await?;
+                let to = self.bound_of_loop(to, "upper bound").await?;
+                let by = match by {
+                    Some(by) => self.bound_of_loop(by, "BY value").await?,
+                    None => 1,
+                };
+                if by <= 0 {
+                    let message = "BY value of FOR loop must be greater than zero";
+                    return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
+                }
+                self.integers(*variable, (from, to, if *is_reverse { -by } else { by }), label, body).await
+            }
+            Over::Rows { into, query } => self.rows(into, query, label, body).await,
+            Over::Cursor { record, cursor, arguments } => self.cursor_rows(*record, *cursor, arguments, label, body).await,
+            Over::Elements { into, slice, array } => self.elements(into, *slice, array, label, body).await,
+        }
+    }
+
+    async fn bound_of_loop(&mut self, value: &Fragment, what: &str) -> Result<i64, Report> {
+        match self.value(value, Scalar::Int4.into()).await? {
+            Datum::Int4(value) => Ok(i64::from(value)),
+            _ => Err(Report::new(SqlState::NULL_VALUE_NOT_ALLOWED, format!("{what} of FOR loop cannot be null"))),
+        }
+    }
+
+    async fn integers(
+        &mut self,
+        variable: VariableId,
+        (from, to, by): (i64, i64, i64),
+        label: Option<&String>,
+        body: &[Statement],
+    ) -> Result<Flow, Report> {
+        let (mut at, mut found) = (from, false);
+        let mut flow = Flow::Next;
+        while if by > 0 { at <= to } else { at >= to } {
+            found = true;
+            // What the body assigns to the variable does not last.
+            let value = i32::try_from(at).map_or(Datum::Null, Datum::Int4);
+            self.slots[variable.0] = Slot::Value(Scalar::Int4.into(), value);
+            if let After::Leave(out) = after(self.statements(body).await?, label) {
+                flow = out;
+                break;
+            }
+            at += by;
+        }
+        self.set_found(found);
+        Ok(flow)
+    }
+
+    async fn rows(&mut self, into: &Targets, query: &Query, label: Option<&String>, body: &[Statement]) -> Result<Flow, Report> {
+        let outcome = self.query(query).await?;
+        let mut rows = outcome.rows.ok_or_else(|| Report::internal("a loop's query gave no rows"))?;
+        let (mut found, mut flow) = (false, Flow::Next);
+        while let Some(row) = rows.next().await? {
+            found = true;
+            self.assign_row(into, &outcome.columns, Some(row)).await?;
+            if let After::Leave(out) = after(self.statements(body).await?, label) {
+                flow = out;
+                break;
+            }
+        }
+        if !found {
+            self.assign_row(into, &outcome.columns, None).await?;
+        }
+        self.set_found(found);
+        Ok(flow)
+    }
+
+    async fn cursor_rows(
+        &mut self,
+        record: VariableId,
+        cursor: VariableId,
+        arguments: &[Fragment],
+        label: Option<&String>,
+        body: &[Statement],
+    ) -> Result<Flow, Report> {
+        self.open_bound(cursor, arguments).await?;
+        let target = Target { variable: record, name: String::new(), path: Vec::new() };
+        let (mut found, mut flow) = (false, Flow::Next);
+        while let Some((columns, row)) = self.next_of_cursor(cursor).await? {
+            found = true;
+            self.assign_row(std::slice::from_ref(&target), &columns, Some(row)).await?;
+            if let After::Leave(out) = after(self.statements(body).await?, label) {
+                flow = out;
+                break;
+            }
+        }
+        self.close(cursor)?;
+        self.set_found(found);
+        Ok(flow)
+    }
+
+    async fn elements(
+        &mut self,
+        into: &Targets,
+        slice: u32,
+        array: &Fragment,
+        label: Option<&String>,
+        body: &[Statement],
+    ) -> Result<Flow, Report> {
+        if let [Target { variable, path, .. }] = into.as_slice()
+            && let (Slot::Value(to, _), []) = (&self.slots[variable.0], path.as_slice())
+            && to.is_array != (slice > 0)
+        {
+            let message = match slice {
+                0 => "FOREACH loop variable must not be of an array type",
+                _ => "FOREACH ... SLICE loop variable must be of an array type",
+            };
+            return Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        let (value, ty) = self.evaluate(array, None).await?;
+        if value.is_null() {
+            return Err(Report::new(SqlState::NULL_VALUE_NOT_ALLOWED, "FOREACH expression must not be null"));
+        }
+        let Datum::Array(array) = value else {
+            let message = format!("FOREACH expression must yield an array, not type {}", ty.plain_name());
+            return Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
+        };
+        let dimensions = array.dimensions();
+        let slice = slice as usize;
+        if slice > dimensions.len() {
+            let message = format!("slice dimension ({slice}) is out of the valid range 0..{}", dimensions.len());
+            return Err(Report::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
+        }
+        let inner = &dimensions[dimensions.len() - slice..];
+        let size = inner.iter().map(|dimension| usize::try_from(dimension.length).unwrap_or(1)).product::<usize>().max(1);
+        let (mut found, mut flow) = (false, Flow::Next);
+        for part in array.chunks(size) {
+            found = true;
+            let (value, ty): (Datum, SqlType) = match slice {
+                0 => (part[0].clone(), ty.element()),
+                _ => (common::array::Array::new(inner.to_vec(), part.to_vec()).map_or(Datum::Null, Datum::Array), ty),
+            };
+            match into.as_slice() {
+                [target] => self.assign(target, value, ty).await?,
+                targets => {
+                    let Slot::Row(Some(row), values) = Slot::row(ty, &value)? else {
+                        return Err(Report::new(
+                            SqlState::DATATYPE_MISMATCH,
+                            "FOREACH loop variable must not be of more columns than the elements",
+                        ));
+                    };
+                    let columns: Vec<_> = row.definition().visible().map(|(_, attribute)| attribute.ty).collect();
+                    let mut values = values.unwrap_or_default().into_iter().zip(columns);
+                    for target in targets {
+                        let (value, ty) = values.next().unwrap_or((Datum::Null, Scalar::Text.into()));
+                        self.assign(target, value, ty).await?;
+                    }
+                }
+            }
+            if let After::Leave(out) = after(self.statements(body).await?, label) {
+                flow = out;
+                break;
+            }
+        }
+        self.set_found(found);
+        Ok(flow)
+    }
+}

@@ -1,0 +1,201 @@
+//! Functions of triggers: NEW, OLD and TG_… are variables of theirs, and what they return is the row that goes on.
+
+use std::sync::Arc;
+
+use common::composites::{RowDefinition, RowType};
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::ids::CatalogVersion;
+use common::sqlstate::SqlState;
+use common::types::{Scalar, SqlType};
+use executor::read::local_rows::source_of;
+use executor::session::{SessionState, definer};
+use executor::triggers::firing::{Firing, Relation, TransitionTables};
+use futures::future::BoxFuture;
+use plpgsql::{Returns, Signature};
+
+use crate::call::on_stack;
+use crate::instance::Instance;
+use crate::interpreter::Interpreter;
+use crate::programs::Programs;
+use crate::slots::{Shape, Slot};
+
+/// The variables, in the order of [`slots`].
+const VARIABLES: [&str; 12] = [
+    "new",
+    "old",
+    "tg_name",
+    "tg_when",
+    "tg_level",
+    "tg_op",
+    "tg_relid",
+    "tg_relname",
+    "tg_table_name",
+    "tg_table_schema",
+    "tg_nargs",
+    "tg_argv",
+];
+
+/// A trigger whose function can be run.
+pub(super) struct ReadyTrigger {
+    version: (CatalogVersion, u64),
+    /// The row type of the table.
+    row: SqlType,
+    function: Arc<Instance>,
+    /// WHEN, as the body of a function.
+    condition: Option<Arc<Instance>>,
+}
+
+/// Runs a trigger's function; the row that it returns, `None` for NULL. One whose WHEN does not hold returns what it was given.
+pub(crate) fn run<'a>(
+    programs: &'a Programs,
+    session: &'a mut SessionState,
+    firing: &'a Firing<'a>,
+) -> BoxFuture<'a, Result<Option<Vec<Datum>>, Report>> {
+    on_stack(async move {
+        let _depth = session.calls.deeper()?;
+        let tables = transition_tables(session, firing)?;
+        let outer = std::mem::take(&mut session.statement);
+        let outer_tables = std::mem::replace(&mut session.transition_tables, tables);
+        let function = session.state().routine(firing.trigger.function).cloned();
+        let has_entered = function.map_or(Ok(false), |function| definer::enter(session, &function));
+        let returned = match has_entered {
+            Ok(_) => run_here(programs, session, firing).await,
+            Err(ref error) => Err(error.clone()),
+        };
+        if has_entered == Ok(true) {
+            definer::leave(session);
+        }
+        session.transition_tables = outer_tables;
+        session.statement = outer;
+        returned
+    })
+}
+
+async fn run_here(programs: &Programs, session: &mut SessionState, firing: &Firing<'_>) -> Result<Option<Vec<Datum>>, Report> {
+    let ready = ready(programs, session, firing)?;
+    if let Some(condition) = &ready.condition
+        && interpret(session, condition, firing, (ready.row, Scalar::Bool.into())).await? != Datum::Bool(true)
+    {
+        return Ok(firing.new.or(firing.old).map(<[Datum]>::to_vec));
+    }
+    session.calls.trigger_depth += 1;
+    let returned = interpret(session, &ready.function, firing, (ready.row, ready.row)).await;
+    session.calls.trigger_depth -= 1;
+    match Slot::row(ready.row, &returned?)? {
+        Slot::Row(_, values) => Ok(values),
+        Slot::Value(..) => Err(Report::internal("a trigger returned no row")),
+    }
+}
+
+async fn interpret(
+    session: &mut SessionState,
+    instance: &Arc<Instance>,
+    firing: &Firing<'_>,
+    (row, result): (SqlType, SqlType),
+) -> Result<Datum, Report> {
+    let given = slots(firing, row, session)?;
+    let mut interpreter = Interpreter::new(session, Arc::clone(instance), given, false);
+    interpreter.result = result;
+    interpreter.run().await?;
+    interpreter.returned.take().ok_or_else(|| {
+        let message = "control reached end of trigger procedure without RETURN";
+        let mut error = Report::new(SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message);
+        crate::evaluate::add_context(&mut error, &format!("PL/pgSQL function {}", instance.name));
+        error
+    })
+}
+
+/// The type of a relation's rows.
+fn row_type(session: &SessionState, relation: Relation<'_>) -> Result<SqlType, Report> {
+    let known = session.view().state().user_types().of_relation(relation.oid).map(|ty| ty.value_type());
+    let of_view = || relation.view.map(|view| Scalar::Row(RowType::intern(RowDefinition::anonymous(view.columns.iter().cloned()))).into());
+    known.or_else(of_view).ok_or_else(|| Report::internal("a relation has no row type"))
+}
+
+/// The rows that the function reads under the names of REFERENCING.
+fn transition_tables(session: &SessionState, firing: &Firing<'_>) -> Result<TransitionTables, Report> {
+    let trigger = firing.trigger;
+    if !trigger.has_transition_tables() {
+        return Ok(TransitionTables::default());
+    }
+    let row = row_type(session, firing.relation)?;
+    let Scalar::Row(shape) = row.scalar else { return Err(Report::internal("a table's row type is no row")) };
+    let types: Vec<SqlType> = shape.definition().visible().map(|(_, attribute)| attribute.ty).collect();
+    let none = (Vec::new(), Vec::new());
+    let (old, new) = session.statement.changed_rows.get(&(firing.relation.oid, firing.operation)).unwrap_or(&none);
+    let mut tables = TransitionTables::default();
+    for (name, rows) in [(&trigger.old_table, old), (&trigger.new_table, new)] {
+        if let Some(name) = name {
+            tables.rows.insert(name.clone(), shape);
+            tables.sources.insert(sql::names::rows_of(name), source_of(&types, rows)?);
+        }
+    }
+    Ok(tables)
+}
+
+fn ready(programs: &Programs, session: &mut SessionState, firing: &Firing<'_>) -> Result<Arc<ReadyTrigger>, Report> {
+    let view = session.view();
+    let version = (view.state().version(), view.number());
+    if let Some(known) = programs.triggers.lock().get(&firing.trigger.oid).filter(|known| known.version == version) {
+        return Ok(Arc::clone(known));
+    }
+    let missing = || Report::new(SqlState::UNDEFINED_FUNCTION, format!("function with OID {} does not exist", firing.trigger.function));
+    let routine = view.state().routine(firing.trigger.function).ok_or_else(missing)?;
+    if routine.language != "plpgsql" {
+        return Err(Report::unsupported(format!("a trigger function in the language {}", routine.language)));
+    }
+    let row = row_type(session, firing.relation)?;
+    let shapes: Vec<Shape> = slots(firing, row, session)?.iter().map(Slot::shape).collect();
+    let instance = |name: &str, body: &str, is_generated: bool| {
+        let signature = Signature { name, arguments: &[], others: &VARIABLES, returns: Returns::Value, returns_set: false };
+        let mut instance = Instance::new(session, format!("{name}()"), plpgsql::parse(body, &signature)?, &shapes)?;
+        instance.is_generated = is_generated;
+        Ok::<_, Report>(Arc::new(instance))
+    };
+    let condition = firing.trigger.condition.as_ref();
+    let ready = Arc::new(ReadyTrigger {
+        version,
+        row,
+        function: instance(&routine.name, &routine.body, false)?,
+        condition: condition.map(|text| instance(&routine.name, &format!("BEGIN RETURN ({text}); END"), true)).transpose()?,
+    });
+    programs.keep_trigger(firing.trigger.oid, &ready);
+    Ok(ready)
+}
+
+/// TG_ARGV, whose subscripts begin at 0.
+pub(crate) fn arguments(given: &[String], session: &SessionState) -> Result<Slot, Report> {
+    let ty = SqlType::array_of(Scalar::Text.into());
+    let quoted: Vec<String> = given.iter().map(|text| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))).collect();
+    let bounds = given.len().checked_sub(1).map(|last| format!("[0:{last}]=")).unwrap_or_default();
+    let value = types::text_input::parse(&format!("{bounds}{{{}}}", quoted.join(",")), ty, session.settings.format());
+    value.map(|value| Slot::Value(ty, value)).map_err(|error| error.report())
+}
+
+/// The values of [`VARIABLES`].
+fn slots(firing: &Firing<'_>, row: SqlType, session: &SessionState) -> Result<Vec<Slot>, Report> {
+    let Scalar::Row(shape) = row.scalar else { return Err(Report::internal("a table's row type is no row")) };
+    let trigger = firing.trigger;
+    let text = |text: &str| Slot::Value(Scalar::Text.into(), Datum::Text(text.to_owned()));
+    let name = |text: &str| Slot::Value(Scalar::Name.into(), Datum::Text(text.to_owned()));
+    let count = i32::try_from(trigger.arguments.len()).unwrap_or(i32::MAX);
+    Ok(vec![
+        Slot::Row(Some(shape), firing.new.map(<[Datum]>::to_vec)),
+        Slot::Row(Some(shape), firing.old.map(<[Datum]>::to_vec)),
+        name(&trigger.name),
+        text(match (trigger.is_before, trigger.is_instead) {
+            (true, _) => "BEFORE",
+            (_, true) => "INSTEAD OF",
+            _ => "AFTER",
+        }),
+        text(if trigger.is_row { "ROW" } else { "STATEMENT" }),
+        text(firing.operation),
+        Slot::Value(Scalar::Oid.into(), Datum::Oid(firing.relation.oid.0)),
+        name(firing.relation.name),
+        name(firing.relation.name),
+        name(firing.relation.schema),
+        Slot::Value(Scalar::Int4.into(), Datum::Int4(count)),
+        arguments(&trigger.arguments, session)?,
+    ])
+}

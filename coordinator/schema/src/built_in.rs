@@ -1,0 +1,9 @@
+//! The built-in objects, under PostgreSQL's names and oids: schemas, system relations, types, functions, operators, casts and languages.
+//!
+//! They are read once from the lists in this folder, and are not part of the catalog state.
+
+pub mod definitions;
+pub mod functions;
+pub mod lookup;
+pub mod objects;
+pub mod pg_type;

@@ -1,0 +1,338 @@
+//! The relations of a catalog state as PostgreSQL would list them.
+//!
+//! A table's own key is an index to PostgreSQL and none here: it is listed as one, under the name and the oid of its constraint.
+
+use std::sync::Arc;
+
+use catalog::objects::{Column, Enforcement, Generated, Index, IndexColumn, IndexState, Sequence, Table, UniqueConstraint, View};
+use catalog::state::CatalogState;
+use common::collations::Collation;
+use common::composites::{relation_of_row_type, row_type_oids};
+use common::ids::{Oid, RelationId};
+use common::types::{Scalar, SqlType};
+use common::user_types::UserType;
+
+use super::definitions::{self, SystemRelation};
+
+/// An index, or a table's own key.
+#[derive(Clone)]
+pub struct ListedIndex<'a> {
+    pub oid: Oid,
+    pub name: &'a str,
+    pub schema: Oid,
+    pub table: &'a Table,
+    pub columns: Vec<IndexColumn>,
+    pub include: &'a [i16],
+    pub unique: bool,
+    pub ready: bool,
+    pub constraint: Option<&'a UniqueConstraint>,
+    /// Its own key space; none for a table's key.
+    pub storage: Option<RelationId>,
+    /// None for a table's key.
+    pub index: Option<&'a Index>,
+}
+
+impl ListedIndex<'_> {
+    /// Whether it enforces the primary key.
+    pub fn is_primary(&self) -> bool {
+        self.constraint.is_some_and(|c| c.is_primary)
+    }
+
+    /// Name and type of each column: the indexed, then the included ones.
+    pub fn named_columns(&self) -> impl Iterator<Item = (String, SqlType)> + '_ {
+        let of_table = |attnum: i16| self.table.column(attnum).map(|column| (column.name.clone(), column.ty));
+        let indexed = self.columns.iter().filter_map(move |column| match &column.expression {
+            Some(expression) => Some((expression.name.clone(), expression.ty)),
+            None => of_table(column.attnum),
+        });
+        indexed.chain(self.include.iter().filter_map(move |attnum| of_table(*attnum)))
+    }
+
+    /// Its storage parameters.
+    pub fn parameters(&self, state: &CatalogState) -> Vec<(String, String)> {
+        self.index.map(|index| crate::storage_parameters::shown::of_index(state, self.table, index)).unwrap_or_default()
+    }
+
+    /// Whether NULLs are equal in it.
+    pub fn nulls_not_distinct(&self) -> bool {
+        self.index.is_some_and(|index| index.nulls_not_distinct)
+    }
+
+    /// The access method, as it was named.
+    pub fn method(&self) -> &str {
+        self.index.and_then(|index| index.method.as_deref()).unwrap_or("btree")
+    }
+
+    /// The attnums of all columns: the indexed, then the included ones.
+    pub fn attnums(&self) -> impl Iterator<Item = i16> + '_ {
+        self.columns.iter().map(|c| c.attnum).chain(self.include.iter().copied())
+    }
+}
+
+/// A row of pg_class.
+pub enum Listed<'a> {
+    Table(&'a Table),
+    Index(ListedIndex<'a>),
+    Sequence(&'a Sequence),
+    View(&'a View),
+    /// A type of rows, with the oid that it has here.
+    Composite(&'a UserType, Oid),
+    System(&'static SystemRelation),
+}
+
+impl Listed<'_> {
+    /// What messages call it.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Table(table) if table.materialized.is_some() => "materialized view",
+            Self::Index(_) => "index",
+            Self::Sequence(_) => "sequence",
+            Self::Composite(..) => "composite type",
+            listed if listed.is_view() => "view",
+            _ => "table",
+        }
+    }
+
+    pub fn is_view(&self) -> bool {
+        match self {
+            Self::View(_) => true,
+            Self::System(relation) => relation.is_view,
+            Self::Table(_) | Self::Index(_) | Self::Sequence(_) | Self::Composite(..) => false,
+        }
+    }
+
+    pub fn oid(&self) -> Oid {
+        match self {
+            Self::Table(table) => table.oid,
+            Self::Index(index) => index.oid,
+            Self::Sequence(sequence) => sequence.oid,
+            Self::View(view) => view.oid,
+            Self::Composite(_, oid) => *oid,
+            Self::System(relation) => relation.oid,
+        }
+    }
+
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Table(table) => &table.name,
+            Self::Index(index) => index.name,
+            Self::Sequence(sequence) => &sequence.name,
+            Self::View(view) => &view.name,
+            Self::Composite(ty, _) => &ty.name,
+            Self::System(relation) => relation.name,
+        }
+    }
+
+    pub fn schema(&self) -> Oid {
+        match self {
+            Self::Table(table) => table.schema,
+            Self::Index(index) => index.schema,
+            Self::Sequence(sequence) => sequence.schema,
+            Self::View(view) => view.schema,
+            Self::Composite(ty, _) => ty.schema,
+            Self::System(relation) => relation.schema.oid,
+        }
+    }
+}
+
+/// All relations: the system's, the tables with their indexes.
+pub fn all(state: &CatalogState) -> Vec<Listed<'_>> {
+    let mut listed: Vec<Listed<'_>> = definitions::all().iter().map(Listed::System).collect();
+    for table in state.tables() {
+        listed.push(Listed::Table(table));
+        listed.extend(indexes_of(state, table).map(Listed::Index));
+    }
+    listed.extend(state.views().map(|v| Listed::View(v)));
+    listed.extend(state.sequences().map(|s| Listed::Sequence(s)));
+    let composites = state.all_user_types().filter(|ty| ty.rows().is_some());
+    listed.extend(composites.map(|ty| Listed::Composite(ty, row_type_oids(ty.oid).0)));
+    listed
+}
+
+/// A table's indexes, its own key first.
+pub fn indexes_of<'a>(state: &'a CatalogState, table: &'a Table) -> impl Iterator<Item = ListedIndex<'a>> {
+    let key = keys_of(table);
+    key.chain(state.indexes_of(table).map(|index| listed_index(table, index)))
+}
+
+/// The index of the partitioned table that one of a partition belongs to: of several that are alike each has its own.
+pub fn whole_of(state: &CatalogState, index: &ListedIndex<'_>) -> Option<Oid> {
+    index.table.partition_bound.as_ref()?;
+    let whole = state.table(*index.table.parents.first()?)?;
+    let shape = |index: &ListedIndex<'_>| {
+        let names: Vec<String> = index.named_columns().map(|(name, _)| name).collect();
+        let predicate = index.index.and_then(|index| index.predicate.as_ref()).map(|predicate| predicate.text.clone());
+        (names, predicate, index.unique, index.constraint.map(|constraint| constraint.is_primary), index.method().to_owned())
+    };
+    let wanted = shape(index);
+    let alike = |table: &Table| -> Vec<Oid> {
+        let mut alike: Vec<Oid> = indexes_of(state, table).filter(|other| shape(other) == wanted).map(|other| other.oid).collect();
+        alike.sort_unstable();
+        alike
+    };
+    let place = alike(index.table).iter().position(|oid| *oid == index.oid)?;
+    alike(&whole).get(place).copied()
+}
+
+/// All indexes.
+pub fn indexes(state: &CatalogState) -> impl Iterator<Item = ListedIndex<'_>> {
+    state.tables().flat_map(|table| indexes_of(state, table))
+}
+
+/// A table's own key, by oid.
+pub fn key(state: &CatalogState, oid: Oid) -> Option<ListedIndex<'_>> {
+    state.tables_mentioning(oid).flat_map(|table| keys_of(table)).find(|key| key.oid == oid)
+}
+
+/// A relation by oid.
+pub fn by_oid(state: &CatalogState, oid: Oid) -> Option<(String, Oid)> {
+    if let Some(table) = state.table(oid) {
+        return Some((table.name.clone(), table.schema));
+    }
+    if let Some(index) = state.index(oid) {
+        return Some((index.name.clone(), index.schema));
+    }
+    if let Some(view) = state.view(oid) {
+        return Some((view.name.clone(), view.schema));
+    }
+    if let Some(sequence) = state.sequence(oid) {
+        return Some((sequence.name.clone(), sequence.schema));
+    }
+    if let Some(ty) = relation_of_row_type(oid).and_then(|ty| state.user_type(ty)).filter(|ty| ty.rows().is_some()) {
+        return Some((ty.name.clone(), ty.schema));
+    }
+    if let Some(relation) = definitions::by_oid(oid) {
+        return Some((relation.name.to_owned(), relation.schema.oid));
+    }
+    key(state, oid).map(|key| (key.name.to_owned(), key.schema))
+}
+
+/// The name of a schema, the system's included.
+pub fn schema_name(state: &CatalogState, oid: Oid) -> Option<&str> {
+    let system = definitions::SCHEMAS.iter().find(|s| s.oid == oid).map(|s| s.name);
+    system.or_else(|| state.schema(oid).map(|s| s.name.as_str()))
+}
+
+/// The oid of a schema, the system's included.
+pub fn schema_oid(state: &CatalogState, name: &str) -> Option<Oid> {
+    let system = definitions::SCHEMAS.iter().find(|s| s.name == name).map(|s| s.oid);
+    system.or_else(|| state.schema_named(name).map(|s| s.oid))
+}
+
+/// The oid of a default's entry in pg_attrdef: none is stored, so it is made of the column's place, above all oids that the catalog gives.
+pub fn default_oid(relation: Oid, attnum: i16) -> Oid {
+    let place = relation.0.wrapping_mul(1_600).wrapping_add(u32::from(attnum.unsigned_abs()));
+    Oid(place | 1 << 31)
+}
+
+/// The oid of the rule that a view is, likewise.
+pub fn rule_oid(view: Oid) -> Oid {
+    default_oid(view, 0)
+}
+
+/// A column of a relation: number, name, type.
+pub struct ListedColumn<'a> {
+    pub attnum: i16,
+    pub name: &'a str,
+    pub ty: SqlType,
+    pub not_null: bool,
+    pub default: Option<&'a str>,
+    pub generated: Option<Generated>,
+    pub collation: Option<Collation>,
+}
+
+/// The columns of every sequence.
+pub const SEQUENCE_COLUMNS: &[(&str, Scalar)] = &[("last_value", Scalar::Int8), ("log_cnt", Scalar::Int8), ("is_called", Scalar::Bool)];
+
+/// The columns of a table or a system relation that a `*` shows; none of an index.
+pub fn columns<'a>(listed: &'a Listed<'_>) -> Vec<ListedColumn<'a>> {
+    match listed {
+        Listed::Table(table) => {
+            let column = |c: &'a Column| ListedColumn {
+                attnum: c.attnum,
+                name: &c.name,
+                ty: c.ty,
+                not_null: c.not_null,
+                // An identity column has no default to PostgreSQL.
+                default: c.default.as_deref().filter(|_| !c.generated.is_some_and(Generated::is_identity)),
+                generated: c.generated,
+                collation: c.collation,
+            };
+            table.visible_columns().map(column).collect()
+        }
+        Listed::System(relation) => {
+            let columns = relation.columns.iter().zip(1..);
+            columns
+                .map(|(c, attnum)| ListedColumn {
+                    attnum,
+                    name: c.name,
+                    ty: c.ty,
+                    not_null: c.not_null,
+                    default: None,
+                    generated: None,
+                    collation: None,
+                })
+                .collect()
+        }
+        Listed::View(view) => {
+            let columns = view.columns.iter().zip(1..);
+            columns
+                .map(|((name, ty), attnum): (_, i16)| ListedColumn {
+                    attnum,
+                    name,
+                    ty: *ty,
+                    not_null: false,
+                    default: view.default_of(usize::from(attnum.unsigned_abs()) - 1).map(String::as_str),
+                    generated: None,
+                    collation: None,
+                })
+                .collect()
+        }
+        Listed::Sequence(_) => {
+            let columns = SEQUENCE_COLUMNS.iter().zip(1..);
+            let column = |(name, ty): &(&'static str, Scalar), attnum| ListedColumn {
+                attnum,
+                name,
+                ty: (*ty).into(),
+                not_null: true,
+                default: None,
+                generated: None,
+                collation: None,
+            };
+            columns.map(|(c, attnum)| column(c, attnum)).collect()
+        }
+        Listed::Index(_) | Listed::Composite(..) => Vec::new(),
+    }
+}
+
+pub fn keys_of(table: &Table) -> impl Iterator<Item = ListedIndex<'_>> {
+    table.uniques.iter().filter(|unique| unique.enforced_by == Enforcement::TableKey).map(|unique| ListedIndex {
+        oid: unique.oid,
+        name: &unique.name,
+        schema: table.schema,
+        table,
+        columns: unique.columns.iter().map(|attnum| IndexColumn::plain(*attnum)).collect(),
+        include: &[],
+        unique: true,
+        ready: true,
+        constraint: Some(unique),
+        storage: None,
+        index: None,
+    })
+}
+
+fn listed_index<'a>(table: &'a Table, index: &'a Arc<Index>) -> ListedIndex<'a> {
+    ListedIndex {
+        oid: index.oid,
+        name: &index.name,
+        schema: index.schema,
+        table,
+        columns: index.columns.clone(),
+        include: &index.include,
+        unique: index.unique || table.uniques.iter().any(|u| u.enforced_by == Enforcement::Index(index.oid)),
+        ready: index.state == IndexState::Ready,
+        constraint: table.uniques.iter().find(|u| u.enforced_by == Enforcement::Index(index.oid)),
+        storage: Some(index.storage),
+        index: Some(index),
+    }
+}

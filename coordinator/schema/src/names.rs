@@ -1,0 +1,95 @@
+//! Names of objects as SQL text: folding, quoting and splitting.
+
+use common::error::Report;
+use common::sqlstate::SqlState;
+use sqlparser::ast::{Expr, Ident, ObjectName};
+use types::quoting::quote_ident;
+
+pub fn split_name(name: &ObjectName) -> Result<(Option<String>, String), Report> {
+    let mut parts = Vec::with_capacity(name.0.len());
+    for part in &name.0 {
+        let ident = part.as_ident().ok_or_else(|| Report::unsupported(format!("the name {name}")))?;
+        parts.push(folded(ident));
+    }
+    match (parts.pop(), parts.pop()) {
+        (Some(last), schema) if parts.len() <= 1 => Ok((schema, last)),
+        _ => Err(Report::new(SqlState::SYNTAX_ERROR, format!("improper qualified name (too many dotted names): {name}"))),
+    }
+}
+
+/// An identifier as PostgreSQL folds it.
+pub fn folded(ident: &Ident) -> String {
+    if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_ascii_lowercase() }
+}
+
+/// `schema.name`, each quoted as it must be.
+pub fn qualified(schema: &str, name: &str) -> String {
+    format!("{}.{}", quote_ident(schema), quote_ident(name))
+}
+
+/// The parts of a dotted name: quoted ones as they are, others in lower case.
+pub fn split(text: &str) -> Result<Vec<String>, Report> {
+    let invalid = || Report::new(SqlState::INVALID_NAME, "invalid name syntax");
+    let mut parts = Vec::new();
+    let mut rest = text.trim();
+    loop {
+        let mut part = String::new();
+        if let Some(mut quoted) = rest.strip_prefix('"') {
+            loop {
+                let (before, after) = quoted.split_once('"').ok_or_else(invalid)?;
+                part.push_str(before);
+                match after.strip_prefix('"') {
+                    Some(more) => {
+                        part.push('"');
+                        quoted = more;
+                    }
+                    None => break rest = after,
+                }
+            }
+        } else {
+            let end = rest.find(['.', ' ', '"']).unwrap_or(rest.len());
+            part = rest[..end].to_ascii_lowercase();
+            rest = &rest[end..];
+        }
+        if part.is_empty() {
+            return Err(invalid());
+        }
+        parts.push(part);
+        rest = rest.trim_start();
+        if rest.is_empty() {
+            return Ok(parts);
+        }
+        rest = rest.strip_prefix('.').ok_or_else(invalid)?.trim_start();
+    }
+}
+
+/// A condition as errors show it: in parentheses, unless it is a column or a call.
+pub fn in_parentheses(text: &str) -> String {
+    match sql::parse::parse_expression(text) {
+        Ok(Expr::Identifier(_) | Expr::Function(_)) => text.to_owned(),
+        _ => format!("({text})"),
+    }
+}
+
+/// An error in a body tells its place in the whole statement, where the body stands in that as it is.
+pub fn in_statement(mut error: Report, body: &str, source: &str) -> Report {
+    let before = source.find(body).map(|at| source[..at].chars().count());
+    let place = before.and_then(|before| u32::try_from(before).ok());
+    error.position = error.position.zip(place).map(|(position, before)| position + before);
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_quoted_and_split() {
+        assert_eq!(quote_ident("a_1"), "a_1");
+        assert_eq!(quote_ident("select"), "\"select\"");
+        assert_eq!(quote_ident("A\"b"), "\"A\"\"b\"");
+        assert_eq!(quote_ident("1a"), "\"1a\"");
+        assert_eq!(split("Public . \"A\"\"b\"").unwrap(), ["public", "A\"b"]);
+        assert!(split("a.").is_err() && split("\"a").is_err() && split("").is_err());
+    }
+}

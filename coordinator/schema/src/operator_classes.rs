@@ -1,0 +1,204 @@
+//! Operator classes: over which types an index of an access method can be, by which names, with PostgreSQL's oids.
+
+use common::error::Report;
+use common::ids::Oid;
+use common::object_name;
+use common::sqlstate::SqlState;
+use common::types::{Scalar, Shape, SqlType};
+
+/// What a class is for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Accepted {
+    Type(Scalar),
+    Arrays,
+    Enums,
+    Ranges,
+    Multiranges,
+}
+
+impl Accepted {
+    /// PostgreSQL's oid of the type, which is a pseudo-type for many of a kind.
+    pub fn oid(self) -> Oid {
+        match self {
+            Self::Type(scalar) => scalar.oid(),
+            Self::Arrays => Oid(2277),
+            Self::Enums => Oid(3500),
+            Self::Ranges => Oid(3831),
+            Self::Multiranges => Oid(4537),
+        }
+    }
+
+    fn takes(self, ty: SqlType) -> bool {
+        match self {
+            Self::Arrays => ty.is_array,
+            _ if ty.is_array => false,
+            Self::Enums => matches!(ty.scalar, Scalar::Enum(_)),
+            Self::Ranges => matches!(ty.scalar, Scalar::Range(_)),
+            Self::Multiranges => matches!(ty.scalar, Scalar::Multirange(_)),
+            Self::Type(scalar) => scalar == stored_as(ty.scalar),
+        }
+    }
+}
+
+/// The type whose classes a type uses.
+fn stored_as(scalar: Scalar) -> Scalar {
+    match scalar {
+        Scalar::Varchar => Scalar::Text,
+        Scalar::Cidr => Scalar::Inet,
+        object_name!() => Scalar::Oid,
+        other => other,
+    }
+}
+
+/// An operator class.
+#[derive(Clone, Copy, Debug)]
+pub struct OperatorClass {
+    pub oid: Oid,
+    pub name: &'static str,
+    /// The access method.
+    pub method: &'static str,
+    pub family: Oid,
+    pub accepted: Accepted,
+    pub is_default: bool,
+}
+
+const fn class(oid: u32, method: &'static str, name: &'static str, family: u32, accepted: Accepted) -> OperatorClass {
+    OperatorClass { oid: Oid(oid), name, method, family: Oid(family), accepted, is_default: true }
+}
+
+const fn other(class: OperatorClass) -> OperatorClass {
+    OperatorClass { is_default: false, ..class }
+}
+
+/// All of them.
+pub const CLASSES: &[OperatorClass] = &[
+    class(1978, "btree", "int4_ops", 1976, Accepted::Type(Scalar::Int4)),
+    class(1979, "btree", "int2_ops", 1976, Accepted::Type(Scalar::Int2)),
+    class(1981, "btree", "oid_ops", 1989, Accepted::Type(Scalar::Oid)),
+    class(3122, "btree", "date_ops", 434, Accepted::Type(Scalar::Date)),
+    class(3123, "btree", "float8_ops", 1970, Accepted::Type(Scalar::Float8)),
+    class(3124, "btree", "int8_ops", 1976, Accepted::Type(Scalar::Int8)),
+    class(3125, "btree", "numeric_ops", 1988, Accepted::Type(Scalar::Numeric)),
+    class(3126, "btree", "text_ops", 1994, Accepted::Type(Scalar::Text)),
+    class(3127, "btree", "timestamptz_ops", 434, Accepted::Type(Scalar::Timestamptz)),
+    class(3128, "btree", "timestamp_ops", 434, Accepted::Type(Scalar::Timestamp)),
+    other(class(4217, "btree", "text_pattern_ops", 2095, Accepted::Type(Scalar::Text))),
+    other(class(4218, "btree", "varchar_pattern_ops", 2095, Accepted::Type(Scalar::Text))),
+    other(class(4219, "btree", "bpchar_pattern_ops", 2097, Accepted::Type(Scalar::Bpchar))),
+    class(10000, "btree", "array_ops", 397, Accepted::Arrays),
+    class(10002, "btree", "bit_ops", 423, Accepted::Type(Scalar::Bit)),
+    class(10003, "btree", "bool_ops", 424, Accepted::Type(Scalar::Bool)),
+    class(10004, "btree", "bpchar_ops", 426, Accepted::Type(Scalar::Bpchar)),
+    class(10006, "btree", "bytea_ops", 428, Accepted::Type(Scalar::Bytea)),
+    class(10007, "btree", "char_ops", 429, Accepted::Type(Scalar::Char)),
+    other(class(10009, "btree", "cidr_ops", 1974, Accepted::Type(Scalar::Inet))),
+    class(10012, "btree", "float4_ops", 1970, Accepted::Type(Scalar::Float4)),
+    class(10015, "btree", "inet_ops", 1974, Accepted::Type(Scalar::Inet)),
+    class(10022, "btree", "interval_ops", 1982, Accepted::Type(Scalar::Interval)),
+    class(10024, "btree", "macaddr_ops", 1984, Accepted::Type(Scalar::Macaddr)),
+    class(10026, "btree", "macaddr8_ops", 3371, Accepted::Type(Scalar::Macaddr8)),
+    class(10028, "btree", "name_ops", 1994, Accepted::Type(Scalar::Name)),
+    class(10034, "btree", "record_ops", 2994, Accepted::Type(Scalar::Record)),
+    other(class(10036, "btree", "record_image_ops", 3194, Accepted::Type(Scalar::Record))),
+    class(10038, "btree", "time_ops", 1996, Accepted::Type(Scalar::Time)),
+    class(10041, "btree", "timetz_ops", 2000, Accepted::Type(Scalar::Timetz)),
+    class(10043, "btree", "varbit_ops", 2002, Accepted::Type(Scalar::Varbit)),
+    other(class(10044, "btree", "varchar_ops", 1994, Accepted::Type(Scalar::Text))),
+    class(10047, "btree", "money_ops", 2099, Accepted::Type(Scalar::Money)),
+    class(10050, "btree", "tid_ops", 2789, Accepted::Type(Scalar::Tid)),
+    class(10053, "btree", "xid8_ops", 5067, Accepted::Type(Scalar::Xid8)),
+    class(10065, "btree", "uuid_ops", 2968, Accepted::Type(Scalar::Uuid)),
+    class(10067, "btree", "pg_lsn_ops", 3253, Accepted::Type(Scalar::PgLsn)),
+    class(10069, "btree", "enum_ops", 3522, Accepted::Enums),
+    class(10076, "btree", "range_ops", 3901, Accepted::Ranges),
+    class(10080, "btree", "multirange_ops", 4199, Accepted::Multiranges),
+    class(10088, "btree", "jsonb_ops", 4033, Accepted::Type(Scalar::Jsonb)),
+    class(10064, "gin", "array_ops", 2745, Accepted::Arrays),
+    class(10090, "gin", "jsonb_ops", 4036, Accepted::Type(Scalar::Jsonb)),
+    other(class(10091, "gin", "jsonb_path_ops", 4037, Accepted::Type(Scalar::Jsonb))),
+    other(class(10017, "gist", "inet_ops", 3550, Accepted::Type(Scalar::Inet))),
+    class(10060, "gist", "box_ops", 2593, Accepted::Type(Scalar::Geometry(Shape::Box))),
+    class(10061, "gist", "point_ops", 1029, Accepted::Type(Scalar::Geometry(Shape::Point))),
+    class(10062, "gist", "poly_ops", 2594, Accepted::Type(Scalar::Geometry(Shape::Polygon))),
+    class(10063, "gist", "circle_ops", 2595, Accepted::Type(Scalar::Geometry(Shape::Circle))),
+    class(10078, "gist", "range_ops", 3919, Accepted::Ranges),
+    class(10082, "gist", "multirange_ops", 6158, Accepted::Multiranges),
+    class(10001, "hash", "array_ops", 627, Accepted::Arrays),
+    class(10005, "hash", "bpchar_ops", 427, Accepted::Type(Scalar::Bpchar)),
+    class(10008, "hash", "char_ops", 431, Accepted::Type(Scalar::Char)),
+    other(class(10010, "hash", "cidr_ops", 1975, Accepted::Type(Scalar::Inet))),
+    class(10011, "hash", "date_ops", 435, Accepted::Type(Scalar::Date)),
+    class(10013, "hash", "float4_ops", 1971, Accepted::Type(Scalar::Float4)),
+    class(10014, "hash", "float8_ops", 1971, Accepted::Type(Scalar::Float8)),
+    class(10016, "hash", "inet_ops", 1975, Accepted::Type(Scalar::Inet)),
+    class(10019, "hash", "int2_ops", 1977, Accepted::Type(Scalar::Int2)),
+    class(10020, "hash", "int4_ops", 1977, Accepted::Type(Scalar::Int4)),
+    class(10021, "hash", "int8_ops", 1977, Accepted::Type(Scalar::Int8)),
+    class(10023, "hash", "interval_ops", 1983, Accepted::Type(Scalar::Interval)),
+    class(10025, "hash", "macaddr_ops", 1985, Accepted::Type(Scalar::Macaddr)),
+    class(10027, "hash", "macaddr8_ops", 3372, Accepted::Type(Scalar::Macaddr8)),
+    class(10029, "hash", "name_ops", 1995, Accepted::Type(Scalar::Name)),
+    class(10030, "hash", "numeric_ops", 1998, Accepted::Type(Scalar::Numeric)),
+    class(10031, "hash", "oid_ops", 1990, Accepted::Type(Scalar::Oid)),
+    class(10035, "hash", "record_ops", 6194, Accepted::Type(Scalar::Record)),
+    class(10037, "hash", "text_ops", 1995, Accepted::Type(Scalar::Text)),
+    class(10039, "hash", "time_ops", 1997, Accepted::Type(Scalar::Time)),
+    class(10040, "hash", "timestamptz_ops", 1999, Accepted::Type(Scalar::Timestamptz)),
+    class(10042, "hash", "timetz_ops", 2001, Accepted::Type(Scalar::Timetz)),
+    other(class(10045, "hash", "varchar_ops", 1995, Accepted::Type(Scalar::Text))),
+    class(10046, "hash", "timestamp_ops", 2040, Accepted::Type(Scalar::Timestamp)),
+    class(10048, "hash", "bool_ops", 2222, Accepted::Type(Scalar::Bool)),
+    class(10049, "hash", "bytea_ops", 2223, Accepted::Type(Scalar::Bytea)),
+    class(10051, "hash", "xid_ops", 2225, Accepted::Type(Scalar::Xid)),
+    class(10052, "hash", "xid8_ops", 5032, Accepted::Type(Scalar::Xid8)),
+    class(10054, "hash", "cid_ops", 2226, Accepted::Type(Scalar::Cid)),
+    class(10055, "hash", "tid_ops", 2227, Accepted::Type(Scalar::Tid)),
+    other(class(10056, "hash", "text_pattern_ops", 2229, Accepted::Type(Scalar::Text))),
+    other(class(10057, "hash", "varchar_pattern_ops", 2229, Accepted::Type(Scalar::Text))),
+    other(class(10058, "hash", "bpchar_pattern_ops", 2231, Accepted::Type(Scalar::Bpchar))),
+    class(10066, "hash", "uuid_ops", 2969, Accepted::Type(Scalar::Uuid)),
+    class(10068, "hash", "pg_lsn_ops", 3254, Accepted::Type(Scalar::PgLsn)),
+    class(10070, "hash", "enum_ops", 3523, Accepted::Enums),
+    class(10077, "hash", "range_ops", 3903, Accepted::Ranges),
+    class(10081, "hash", "multirange_ops", 4225, Accepted::Multiranges),
+    class(10089, "hash", "jsonb_ops", 4034, Accepted::Type(Scalar::Jsonb)),
+    class(10018, "spgist", "inet_ops", 3794, Accepted::Type(Scalar::Inet)),
+    class(10079, "spgist", "range_ops", 3474, Accepted::Ranges),
+    class(10083, "spgist", "box_ops", 5000, Accepted::Type(Scalar::Geometry(Shape::Box))),
+    class(10084, "spgist", "quad_point_ops", 4015, Accepted::Type(Scalar::Geometry(Shape::Point))),
+    other(class(10085, "spgist", "kd_point_ops", 4016, Accepted::Type(Scalar::Geometry(Shape::Point)))),
+    class(10086, "spgist", "text_ops", 4017, Accepted::Type(Scalar::Text)),
+    class(10087, "spgist", "poly_ops", 5008, Accepted::Type(Scalar::Geometry(Shape::Polygon))),
+];
+
+/// The class that an index over a type has when none is named.
+pub fn default_of(method: &str, ty: SqlType) -> Option<&'static OperatorClass> {
+    CLASSES.iter().find(|class| class.method == method && class.is_default && class.accepted.takes(ty))
+}
+
+/// A class by name, among those of an access method.
+pub fn named(method: &str, name: &str) -> Option<&'static OperatorClass> {
+    CLASSES.iter().find(|class| class.method == method && class.name == name)
+}
+
+/// Whether an index of the method can be over a type, with the class that is named or the usual one.
+pub fn check(method: &str, name: Option<&str>, ty: SqlType) -> Result<(), Report> {
+    let shown = ty.without_typmod();
+    let Some(name) = name else {
+        if default_of(method, ty).is_some() {
+            return Ok(());
+        }
+        let message = format!("data type {shown} has no default operator class for access method \"{method}\"");
+        return Err(Report::new(SqlState::UNDEFINED_OBJECT, message)
+            .with_hint("You must specify an operator class for the index or define a default operator class for the data type."));
+    };
+    if CLASSES.iter().any(|class| class.method == method && class.name == name && class.accepted.takes(ty)) {
+        return Ok(());
+    }
+    if named(method, name).is_some() {
+        let message = format!("operator class \"{name}\" does not accept data type {shown}");
+        return Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
+    }
+    let message = format!("operator class \"{name}\" does not exist for access method \"{method}\"");
+    Err(Report::new(SqlState::UNDEFINED_OBJECT, message))
+}

@@ -1,0 +1,207 @@
+//! Rows of partitioned tables: to which partition one goes, and whether it belongs where it is.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use catalog::objects::Table;
+use catalog::partitions::{PartitionBound, PartitionKey, RangeEnd, RowKey};
+use catalog::state::CatalogState;
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use common::types::{Scalar, SqlType};
+use types::format_settings::FormatSettings;
+use types::quoting::quote_literal;
+
+/// A partitioned table, as whoever writes to it sees it.
+pub struct PartitionRouter {
+    key: KeyOfRows,
+    partitions: Vec<(PartitionBound, Share)>,
+}
+
+/// What takes the rows of one partition.
+enum Share {
+    Table(Oid),
+    Divided(Box<PartitionRouter>),
+}
+
+/// The key of a partitioned table, over rows with columns in some order.
+struct KeyOfRows {
+    table: Arc<Table>,
+    key: PartitionKey,
+    /// Places of the key's columns in the rows.
+    places: Vec<usize>,
+}
+
+impl KeyOfRows {
+    /// `None` for a table that is not divided, or rows that lack a column.
+    fn new(table: &Arc<Table>, columns: &[String]) -> Option<Self> {
+        let key = table.partition_key.clone().filter(|key| key.is_divided)?;
+        let place = |attnum: &i16| columns.iter().position(|name| table.column(*attnum).is_some_and(|column| column.name == *name));
+        let places = key.columns.iter().map(place).collect::<Option<_>>()?;
+        Some(Self { table: Arc::clone(table), key, places })
+    }
+
+    fn of(&self, row: &[Datum]) -> Result<RowKey, Report> {
+        self.of_values(self.places.iter().map(|at| row[*at].clone()).collect())
+    }
+
+    fn of_values(&self, values: Vec<Datum>) -> Result<RowKey, Report> {
+        self.key.of_row(&self.table, values).map_err(|e| e.report())
+    }
+}
+
+impl PartitionRouter {
+    /// How the rows of a table, with visible columns of these names, are dealt out; `None` when it holds them itself.
+    pub fn new(state: &CatalogState, table: &Arc<Table>, columns: &[String]) -> Option<Self> {
+        let key = KeyOfRows::new(table, columns)?;
+        let partitions = state.children(table.oid).filter_map(|child| {
+            let share = match Self::new(state, child, columns) {
+                Some(division) => Share::Divided(Box::new(division)),
+                None => Share::Table(child.oid),
+            };
+            Some((child.partition_bound.clone()?, share))
+        });
+        Some(Self { key, partitions: partitions.collect() })
+    }
+
+    /// The table that a row goes to.
+    pub fn route(&self, row: &[Datum], format: &FormatSettings) -> Result<Oid, Report> {
+        let key = self.key.of(row)?;
+        match self.share(&key) {
+            Some(Share::Table(table)) => Ok(*table),
+            Some(Share::Divided(division)) => division.route(row, format),
+            None => Err(self.no_partition(&key, format)),
+        }
+    }
+
+    /// Places of the columns that decide about a row, in partitions that are divided too.
+    pub fn places(&self) -> Vec<usize> {
+        let mut places = self.key.places.clone();
+        for (_, share) in &self.partitions {
+            if let Share::Divided(division) = share {
+                places.extend(division.places());
+            }
+        }
+        places.sort_unstable();
+        places.dedup();
+        places
+    }
+
+    /// Those that decide among the table's own partitions.
+    pub fn own_places(&self) -> &[usize] {
+        &self.key.places
+    }
+
+    /// Where rows are of which some columns are known; `None` when these do not tell, or there is no such partition.
+    pub fn find(&self, row: &HashMap<usize, Datum>) -> Result<Option<Oid>, Report> {
+        let Some(values) = self.key.places.iter().map(|at| row.get(at).cloned()).collect::<Option<Vec<_>>>() else { return Ok(None) };
+        match self.share(&self.key.of_values(values)?) {
+            Some(Share::Table(table)) => Ok(Some(*table)),
+            Some(Share::Divided(division)) => division.find(row),
+            None => Ok(None),
+        }
+    }
+
+    fn share(&self, key: &RowKey) -> Option<&Share> {
+        let accepting = self.partitions.iter().find(|(bound, _)| bound.accepts(key));
+        accepting.or_else(|| self.partitions.iter().find(|(bound, _)| *bound == PartitionBound::Default)).map(|(_, share)| share)
+    }
+
+    fn no_partition(&self, key: &RowKey, format: &FormatSettings) -> Report {
+        let table = &self.key.table;
+        let columns: Vec<_> = self.key.key.columns.iter().filter_map(|attnum| table.column(*attnum)).collect();
+        let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
+        let text = |(value, column): (&Datum, &&catalog::objects::Column)| match value {
+            Datum::Null => "null".to_owned(),
+            value => types::text_output::to_text(value, column.ty, format),
+        };
+        let values: Vec<String> = key.values.iter().zip(&columns).map(text).collect();
+        let mut report = Report::new(SqlState::CHECK_VIOLATION, format!("no partition of relation \"{}\" found for row", table.name))
+            .with_detail(format!("Partition key of the failing row contains ({}) = ({}).", names.join(", "), values.join(", ")));
+        report.table = Some(table.name.clone());
+        report
+    }
+}
+
+/// What the rows of a partition fulfil: its bound, and those of the partitions that it is in.
+#[derive(Default)]
+pub struct Membership(Vec<Level>);
+
+struct Level {
+    key: KeyOfRows,
+    bound: PartitionBound,
+    /// Beside DEFAULT: what the others take.
+    others: Vec<PartitionBound>,
+}
+
+impl Membership {
+    /// Of a table's visible rows; nothing for a table that is no partition.
+    pub fn new(state: &CatalogState, table: &Table) -> Self {
+        let mut levels = Vec::new();
+        let columns: Vec<String> =
+            if table.partition_bound.is_some() { table.visible_columns().map(|c| c.name.clone()).collect() } else { Vec::new() };
+        let (mut oid, mut bound, mut parents) = (table.oid, table.partition_bound.clone(), table.parents.clone());
+        while let Some(own) = bound {
+            let Some(parent) = parents.first().and_then(|parent| state.table(*parent)) else { break };
+            let Some(key) = KeyOfRows::new(&parent, &columns) else { break };
+            let siblings = state.children(parent.oid).filter(|other| other.oid != oid && own == PartitionBound::Default);
+            let others = siblings.filter_map(|other| other.partition_bound.clone()).collect();
+            levels.push(Level { key, bound: own, others });
+            (oid, bound, parents) = (parent.oid, parent.partition_bound.clone(), parent.parents.clone());
+        }
+        Self(levels)
+    }
+
+    /// Whether a visible row belongs to the table.
+    pub fn holds(&self, row: &[Datum]) -> Result<bool, Report> {
+        for level in &self.0 {
+            let key = level.key.of(row)?;
+            let holds = match level.bound {
+                PartitionBound::Default => !level.others.iter().any(|other| other.accepts(&key)),
+                _ => level.bound.accepts(&key),
+            };
+            if !holds {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// A value as PostgreSQL shows it in a bound.
+fn shown(value: &Datum, ty: SqlType) -> String {
+    let text = types::text_output::to_text(value, ty, &FormatSettings::default());
+    match value {
+        Datum::Null => "NULL".to_owned(),
+        Datum::Int4(_) if ty.scalar == Scalar::Int4 && !text.starts_with('-') => text,
+        Datum::Numeric(_) if text.starts_with(|first: char| first.is_ascii_digit()) && text.contains('.') => text,
+        Datum::Bool(value) => value.to_string(),
+        _ => quote_literal(&text),
+    }
+}
+
+pub fn ends(parent: &Table, ends: &[RangeEnd]) -> String {
+    let columns = parent.partition_key.iter().flat_map(|key| &key.columns).filter_map(|attnum| parent.column(*attnum));
+    let text = |(end, column): (&RangeEnd, &catalog::objects::Column)| match end {
+        RangeEnd::Min => "MINVALUE".to_owned(),
+        RangeEnd::Max => "MAXVALUE".to_owned(),
+        RangeEnd::Value(value) => shown(value, column.ty),
+    };
+    format!("({})", ends.iter().zip(columns).map(text).collect::<Vec<_>>().join(", "))
+}
+
+/// The bound of a partition as SQL.
+pub fn bound_text(parent: &Table, bound: &PartitionBound) -> String {
+    match bound {
+        PartitionBound::Default => "DEFAULT".to_owned(),
+        PartitionBound::Hash { modulus, remainder } => format!("FOR VALUES WITH (modulus {modulus}, remainder {remainder})"),
+        PartitionBound::Range { from, to } => format!("FOR VALUES FROM {} TO {}", ends(parent, from), ends(parent, to)),
+        PartitionBound::List(values) => {
+            let column = parent.partition_key.as_ref().and_then(|key| parent.column(*key.columns.first()?));
+            let values = values.iter().filter_map(|value| Some(shown(value, column?.ty)));
+            format!("FOR VALUES IN ({})", values.collect::<Vec<_>>().join(", "))
+        }
+    }
+}

@@ -1,0 +1,296 @@
+//! What the current role may do.
+//!
+//! A statement is bound for one role. Binding tells what it reads and writes ([`sql::accesses::Accesses`]), and [`refusal`] finds out there and then what of that the
+//! role may not do: the statement keeps the answer, and gives it when it is run. Running one that is allowed costs nothing more, and for a superuser
+//! nothing is looked up. Functions that users made are asked about again when they run ([`check_routine`]): casts, domains and defaults call some without naming them.
+
+use std::sync::Arc;
+
+use catalog::objects::ViewQuery;
+use catalog::policies::Policy;
+use catalog::privileges::{Acl, AclItem, Members, ObjectClass, PUBLIC, Privileges};
+use catalog::roles::{BOOTSTRAP, FIRST_USER_OID, READ_ALL_DATA, WRITE_ALL_DATA};
+use catalog::state::CatalogState;
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use sql::accesses::{Access, AccessKind, Accesses};
+use sql::bound::Bound;
+use sql::schema::{RowPolicy, RowSecurity};
+
+use crate::built_in::{functions, lookup};
+use crate::schema_view::{has_option, query_info};
+
+/// Relations of the system that only superusers read.
+const PRIVATE: [&str; 8] = [
+    "pg_authid",
+    "pg_shadow",
+    "pg_statistic",
+    "pg_statistic_ext_data",
+    "pg_subscription",
+    "pg_user_mapping",
+    "pg_largeobject",
+    "pg_replication_origin_status",
+];
+
+/// The access list of an object, be it one of the system's.
+pub fn acl(state: &CatalogState, class: ObjectClass, object: Oid) -> Acl {
+    state.said_acl(object).or_else(|| system_acl(state, class, object)).unwrap_or_else(|| class.default_acl(state.owner(object)))
+}
+
+/// What PostgreSQL's own relations and schemas begin with.
+pub fn system_acl(state: &CatalogState, class: ObjectClass, object: Oid) -> Option<Acl> {
+    if object >= FIRST_USER_OID {
+        return None;
+    }
+    let everybody = match class {
+        ObjectClass::Table => {
+            let (_, name) = lookup::name_of(state, object)?;
+            if PRIVATE.contains(&name.as_str()) { Privileges::NONE } else { Privileges::SELECT }
+        }
+        ObjectClass::Schema if lookup::schema_name(object).is_some() => Privileges::USAGE,
+        _ => return None,
+    };
+    let item = |grantee, privileges| AclItem { grantee, grantor: BOOTSTRAP, privileges, grantable: Privileges::NONE };
+    let mut items = vec![item(BOOTSTRAP, class.all())];
+    if !everybody.is_empty() {
+        items.push(item(PUBLIC, everybody));
+    }
+    Some(Acl(items))
+}
+
+/// Which of `wanted` a role may do with an object.
+pub fn allowed(state: &CatalogState, role: Oid, class: ObjectClass, object: Oid, wanted: Privileges) -> Privileges {
+    if state.is_superuser(role) {
+        return wanted;
+    }
+    // A session's own schema is made for it.
+    if class == ObjectClass::Schema && state.schema(object).is_some_and(|schema| schema.owner.is_some()) {
+        return wanted;
+    }
+    let found = acl(state, class, object).allowed(role, wanted, state);
+    if found == wanted {
+        return found;
+    }
+    let by_role = |group: Oid, privileges: Privileges| {
+        let more = wanted.common(privileges).without(found);
+        if !more.is_empty() && state.has_rights_of(role, group) { more } else { Privileges::NONE }
+    };
+    let writes = Privileges::INSERT.and(Privileges::UPDATE).and(Privileges::DELETE);
+    match class {
+        ObjectClass::Table | ObjectClass::Sequence => {
+            found.and(by_role(READ_ALL_DATA, Privileges::SELECT)).and(by_role(WRITE_ALL_DATA, writes))
+        }
+        ObjectClass::Schema => found.and(by_role(READ_ALL_DATA, Privileges::USAGE)).and(by_role(WRITE_ALL_DATA, Privileges::USAGE)),
+        _ => found,
+    }
+}
+
+/// Which of `wanted` a role may do with a column, by what was said of the column alone.
+pub fn allowed_for_column(state: &CatalogState, role: Oid, relation: Oid, attnum: i16, wanted: Privileges) -> Privileges {
+    let acl = state.rights(relation).and_then(|rights| rights.columns.get(&attnum).cloned());
+    acl.map_or(Privileges::NONE, |acl| acl.allowed(role, wanted, state))
+}
+
+/// The columns that a user sees, by attnum.
+pub fn columns(state: &CatalogState, relation: Oid) -> Vec<i16> {
+    if let Some(table) = state.table(relation) {
+        return table.visible_columns().map(|column| column.attnum).collect();
+    }
+    let count = state.view(relation).map_or(0, |view| view.columns.len());
+    (1..=i16::try_from(count).unwrap_or(i16::MAX)).collect()
+}
+
+/// What messages call a relation.
+pub fn relation_kind(state: &CatalogState, relation: Oid) -> &'static str {
+    match state.table(relation) {
+        Some(table) if table.materialized.is_some() => "materialized view",
+        Some(_) => "table",
+        None if state.view(relation).is_some() => "view",
+        None if state.sequence(relation).is_some() => "sequence",
+        None if state.index(relation).is_some() => "index",
+        None if lookup::is_view(relation) => "view",
+        None => "table",
+    }
+}
+
+/// 42501 for an object.
+pub fn denied(kind: &str, name: &str) -> Report {
+    Report::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied for {kind} {name}"))
+}
+
+fn denied_relation(state: &CatalogState, relation: Oid) -> Report {
+    let name = lookup::relation_name(state, relation).unwrap_or_default();
+    denied(relation_kind(state, relation), &name)
+}
+
+const fn privilege(kind: AccessKind) -> Privileges {
+    match kind {
+        AccessKind::Select => Privileges::SELECT,
+        AccessKind::Insert => Privileges::INSERT,
+        AccessKind::Update => Privileges::UPDATE,
+        AccessKind::Delete => Privileges::DELETE,
+    }
+}
+
+/// Whose rights count for what a view reads.
+fn roles(state: &CatalogState, role: Oid, through: Option<Oid>) -> Oid {
+    let Some(view) = through else { return role };
+    let is_invoker = state.view(view).is_some_and(|view| has_option(&view, "security_invoker"));
+    if is_invoker { role } else { state.owner(view) }
+}
+
+/// Whether a role may do one thing.
+pub fn may(state: &CatalogState, role: Oid, access: &Access) -> bool {
+    let role = roles(state, role, access.through);
+    let wanted = privilege(access.kind);
+    let class = if state.sequence(access.relation).is_some() { ObjectClass::Sequence } else { ObjectClass::Table };
+    if allowed(state, role, class, access.relation, wanted) == wanted {
+        return true;
+    }
+    if access.kind == AccessKind::Delete {
+        return false;
+    }
+    let has = |attnum: &i16| !allowed_for_column(state, role, access.relation, *attnum, wanted).is_empty();
+    if access.columns.is_empty() {
+        // Any column will do.
+        return columns(state, access.relation).iter().any(has);
+    }
+    access.columns.iter().all(has)
+}
+
+/// Why a role may not run a statement that does all this; `None` when it may.
+pub fn refusal(state: &CatalogState, role: Oid, accesses: &Accesses) -> Option<Report> {
+    // Even to a superuser views show what their owners may read.
+    if state.is_superuser(role) && accesses.relations.iter().all(|access| access.through.is_none()) {
+        return None;
+    }
+    if let Some(access) = accesses.relations.iter().find(|access| !may(state, role, access)) {
+        return Some(denied_relation(state, access.relation));
+    }
+    accesses.routines.iter().find_map(|routine| check_routine(state, role, *routine).err())
+}
+
+/// 42501 for one of the server's own functions that a statement calls and a role may not: seldom has anybody said so of any.
+pub fn refused_function(state: &CatalogState, role: Oid, bound: &Bound) -> Option<Report> {
+    let own = state.all_rights().map(|rights| rights.object).take_while(|object| *object < FIRST_USER_OID);
+    let is_refused = |object: &Oid| allowed(state, role, ObjectClass::Routine, *object, Privileges::EXECUTE).is_empty();
+    let refused: Vec<(&str, String)> = own.filter(is_refused).filter_map(functions::called_signature).collect();
+    if refused.is_empty() {
+        return None;
+    }
+    let mut found = None;
+    let mut look = |name: &str| {
+        // Plans name functions with the types that they take; where that is any, the name must do.
+        let (name, rest) = name.split_once('(').unwrap_or((name, "any"));
+        let types = rest.split(')').next().unwrap_or_default();
+        let called = refused.iter().find(|(refused, taken)| *refused == name && (taken == types || rest.contains("any")));
+        found = found.take().or_else(|| called.map(|(refused, _)| denied("function", refused)));
+    };
+    let mut in_plan = |plan: &mut LogicalPlan| {
+        plan.apply_with_subqueries(|node| {
+            node.apply_expressions(|expr| {
+                expr.apply(|part| {
+                    match part {
+                        Expr::ScalarFunction(call) => look(call.func.name()),
+                        Expr::AggregateFunction(call) => look(call.func.name()),
+                        _ => {}
+                    }
+                    Ok(TreeNodeRecursion::Continue)
+                })
+            })
+        })
+        .map(|_| ())
+    };
+    let walked = bound.statement.clone().for_each_plan(&mut in_plan);
+    found.or_else(|| walked.err().map(|error| query::errors::report(&error)))
+}
+
+/// 42501 for a routine that a role may not run.
+pub fn check_routine(state: &CatalogState, role: Oid, routine: Oid) -> Result<(), Report> {
+    // Everybody may, unless something else was said.
+    let is_said = state.rights(routine).is_some_and(|rights| rights.acl.is_some());
+    if !is_said || !allowed(state, role, ObjectClass::Routine, routine, Privileges::EXECUTE).is_empty() {
+        return Ok(());
+    }
+    let Some(found) = state.routine(routine) else { return Ok(()) };
+    Err(denied(routine_kind(found), &found.name))
+}
+
+/// 42501 for a language that a role may not write code in.
+pub fn check_language(state: &CatalogState, role: Oid, language: &str) -> Result<(), Report> {
+    // Whether there is one of the name is told by who looks for it.
+    let Some(oid) = lookup::language_named(language) else { return Ok(()) };
+    match allowed(state, role, ObjectClass::Language, oid, Privileges::USAGE).is_empty() {
+        true => Err(denied("language", language)),
+        false => Ok(()),
+    }
+}
+
+/// What messages call a routine.
+pub fn routine_kind(routine: &catalog::routines::Routine) -> &'static str {
+    match routine.kind {
+        catalog::routines::RoutineKind::Procedure => "procedure",
+        catalog::routines::RoutineKind::Aggregate => "aggregate",
+        catalog::routines::RoutineKind::Function => "function",
+    }
+}
+
+/// The policies of a table that count for a role; `None` for one that they do not concern.
+pub fn row_security(
+    state: &CatalogState,
+    user: Oid,
+    table: Oid,
+    through: Option<Oid>,
+    is_on: bool,
+) -> Result<Option<Arc<RowSecurity>>, Report> {
+    let (role, security) = (roles(state, user, through), state.row_security(table));
+    let bypasses = state.role(role).is_some_and(|role| role.attributes.superuser || role.attributes.bypass_row_security);
+    let is_owner = state.has_rights_of(role, state.owner(table));
+    if !security.is_enabled || bypasses || (is_owner && !security.is_forced) {
+        return Ok(None);
+    }
+    if !is_on {
+        let name = lookup::relation_name(state, table).unwrap_or_default();
+        let message = format!("query would be affected by row-level security policy for table \"{name}\"");
+        let report = Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message);
+        let hint = "To disable the policy for the table's owner, use ALTER TABLE NO FORCE ROW LEVEL SECURITY.";
+        return Err(if is_owner { report.with_hint(hint) } else { report });
+    }
+    let counts = |policy: &&Arc<Policy>| policy.roles.iter().any(|of| *of == PUBLIC || state.has_rights_of(role, *of));
+    let info = |query: &Option<ViewQuery>| query.as_ref().map(|query| Arc::new(query_info(query)));
+    let policy = |policy: &Arc<Policy>| RowPolicy {
+        name: policy.name.clone(),
+        command: policy.command,
+        is_permissive: policy.is_permissive,
+        using: info(&policy.using),
+        check: info(&policy.check),
+    };
+    let policies = state.policies_of(table).into_iter().filter(counts).map(policy).collect();
+    Ok(Some(Arc::new(RowSecurity { policies })))
+}
+
+/// The schemas that a role may not look into.
+pub fn barred_schemas(state: &CatalogState, role: Oid) -> Arc<[String]> {
+    let is_barred = |schema: &&Arc<catalog::objects::Schema>| {
+        schema.owner.is_none() && allowed(state, role, ObjectClass::Schema, schema.oid, Privileges::USAGE).is_empty()
+    };
+    state.schemas().filter(is_barred).map(|schema| schema.name.clone()).collect()
+}
+
+/// Whether a role may take the next value of a sequence; that of an identity column goes with the column.
+pub fn may_take_values(state: &CatalogState, role: Oid, sequence: Oid) -> bool {
+    let is_of_identity = state.sequence(sequence).is_some_and(|found| found.owner.is_some_and(|owner| owner.is_identity));
+    let any_of = Privileges::USAGE.and(Privileges::UPDATE);
+    is_of_identity || check_sequence(state, role, sequence, any_of).is_ok()
+}
+
+/// 42501 for a sequence that a role may not use in any of these ways.
+pub fn check_sequence(state: &CatalogState, role: Oid, sequence: Oid, any_of: Privileges) -> Result<(), Report> {
+    match allowed(state, role, ObjectClass::Sequence, sequence, any_of).is_empty() {
+        true => Err(denied_relation(state, sequence)),
+        false => Ok(()),
+    }
+}

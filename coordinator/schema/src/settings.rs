@@ -1,0 +1,594 @@
+//! The session's settings (PostgreSQL's GUCs): their names, defaults, checks and what they mean to the rest.
+//!
+//! A setting is a row of [`registry`]. Those with a meaning here are parsed when they are set, so that a wrong value fails with PostgreSQL's
+//! words at SET; those without one are kept and shown, because drivers set them. A setting that concerns integrity or access
+//! has its effect, or refuses the values that would need one.
+
+mod registry;
+pub mod scope;
+mod values;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use catalog::roles::FIRST_USER_OID;
+use catalog::state::CatalogState;
+use common::error::Report;
+use common::sqlstate::SqlState;
+
+pub use common::version::SERVER_VERSION;
+use functions::context::SessionSettings;
+use query::freshness::IndexFreshness;
+use sql::accesses::Accesses;
+use types::encodings::Charset;
+use types::format_settings::FormatSettings;
+use types::settings_text;
+
+use self::registry::{Definition, Kind, REGISTRY, definition};
+pub use self::values::parse_bool;
+use self::values::{check, fixed, general, invalid, parse_duration, without_unit};
+use crate::isolation::{Isolation, Modes};
+use crate::session_roles::{Identity, SessionRoles};
+
+/// A session's settings.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    values: BTreeMap<String, String>,
+    /// What RESET goes back to: the client's startup parameters.
+    defaults: BTreeMap<String, String>,
+    format: FormatSettings,
+    freshness: FreshnessSetting,
+    search_path: Arc<[String]>,
+    timeouts: Timeouts,
+    default_modes: Modes,
+    binding_key: Arc<str>,
+    roles: SessionRoles,
+    row_security: bool,
+    null_equals: bool,
+    is_replica: bool,
+    restricts_views: bool,
+    exits_on_error: bool,
+    client_encoding: Charset,
+    keepalive: Keepalive,
+    database: Arc<str>,
+    revision: Revision,
+}
+
+/// Identifies a state of the settings: equal revisions have equal values, also across copies and rollbacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Revision(u64);
+
+impl Revision {
+    fn next() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self(NEXT.fetch_add(1, Ordering::Relaxed))
+    }
+}
+
+/// `tcp_keepalives_*` and `tcp_user_timeout`; `None` means the operating system's default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Keepalive {
+    pub idle: Option<Duration>,
+    pub interval: Option<Duration>,
+    pub count: Option<u32>,
+    pub user_timeout: Option<Duration>,
+}
+
+/// The settings that bound waits; `None` means without a bound.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Timeouts {
+    pub lock: Option<Duration>,
+    /// How long a wait for a lock lasts before a deadlock is looked for; `None`: as long as by default.
+    pub deadlock: Option<Duration>,
+    pub statement: Option<Duration>,
+    pub idle: Option<Duration>,
+    pub idle_in_transaction: Option<Duration>,
+}
+
+/// `partita.index_freshness` as it was set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FreshnessSetting {
+    Strong,
+    Session,
+    Within(Duration),
+    Any,
+}
+
+/// A setting and what it may be.
+#[derive(Clone, Debug)]
+pub struct DescribedSetting {
+    pub name: &'static str,
+    pub value: String,
+    /// What RESET goes back to.
+    pub reset: String,
+    pub default: String,
+    /// What a number counts; nothing for most.
+    pub unit: &'static str,
+    pub category: &'static str,
+    pub description: &'static str,
+    /// pg_settings.vartype.
+    pub kind: &'static str,
+    /// The lowest and the highest value of a number.
+    pub bounds: Option<(String, String)>,
+    /// The values of an enum.
+    pub words: Option<&'static [&'static str]>,
+    /// Who may change it, and when: pg_settings.context.
+    pub context: &'static str,
+}
+
+impl Settings {
+    /// A new session's settings.
+    pub fn new(user: &str, database: &str) -> Self {
+        let mut settings = Self {
+            values: BTreeMap::new(),
+            defaults: BTreeMap::new(),
+            format: FormatSettings::default(),
+            freshness: FreshnessSetting::Strong,
+            search_path: Arc::from([]),
+            timeouts: Timeouts::default(),
+            default_modes: Modes::default(),
+            binding_key: "".into(),
+            roles: SessionRoles::of_login(Identity::bootstrap(user)),
+            row_security: true,
+            null_equals: false,
+            is_replica: false,
+            restricts_views: false,
+            exits_on_error: false,
+            client_encoding: Charset::UTF8,
+            keepalive: Keepalive::default(),
+            database: database.into(),
+            revision: Revision::next(),
+        };
+        settings.refresh("search_path", "\"$user\", public").expect("the default search path is valid");
+        settings
+    }
+
+    /// The settings that expressions read.
+    pub fn for_expressions(&self, backend_pid: i32, transaction_micros: i64, statement_micros: i64) -> SessionSettings {
+        SessionSettings {
+            format: FormatSettings { transaction_micros, ..self.format },
+            user: Arc::clone(&self.roles.current().name),
+            role: self.roles.current().oid,
+            session_user: Arc::clone(&self.roles.session().name),
+            database: Arc::clone(&self.database),
+            search_path: Arc::clone(&self.search_path),
+            barred_schemas: Arc::default(),
+            row_security: self.row_security,
+            temporary_schema: None,
+            transaction_micros,
+            statement_micros,
+            backend_pid,
+            trigger_depth: 0,
+            null_equals: self.null_equals,
+            types: Arc::default(),
+            routines: Arc::default(),
+            new_labels: Arc::default(),
+            around: None,
+        }
+    }
+
+    /// How values are printed.
+    pub fn format(&self) -> &FormatSettings {
+        &self.format
+    }
+
+    /// The schemas that unqualified names are looked up in, in order.
+    pub fn search_path(&self) -> &Arc<[String]> {
+        &self.search_path
+    }
+
+    /// What an asynchronous index must have seen; `last_commit` is the session's newest commit.
+    pub fn index_freshness(&self, last_commit: common::ids::Timestamp) -> IndexFreshness {
+        match self.freshness {
+            FreshnessSetting::Strong => IndexFreshness::Strong,
+            FreshnessSetting::Session => IndexFreshness::Session(last_commit),
+            FreshnessSetting::Within(duration) => IndexFreshness::Within(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)),
+            FreshnessSetting::Any => IndexFreshness::Any,
+        }
+    }
+
+    /// A statement's text as the standard writes strings: without escapes, unless `standard_conforming_strings` is off.
+    pub fn statement_text<'t>(&self, text: &'t str) -> Cow<'t, str> {
+        match self.values.get("standard_conforming_strings").map(String::as_str) {
+            Some("off") => sql::escape_strings::conforming(text),
+            _ => Cow::Borrowed(text),
+        }
+    }
+
+    /// The settings that bound waits.
+    pub fn timeouts(&self) -> &Timeouts {
+        &self.timeouts
+    }
+
+    /// The modes that a new transaction has.
+    pub fn default_modes(&self) -> Modes {
+        self.default_modes
+    }
+
+    /// A text that is the same for two sessions that bind every statement alike.
+    pub fn binding_key(&self) -> &Arc<str> {
+        &self.binding_key
+    }
+
+    /// Whose rights the session has.
+    pub fn roles(&self) -> &SessionRoles {
+        &self.roles
+    }
+
+    /// Gives the session other rights; the schema of the user's name is another one then.
+    pub fn set_roles(&mut self, roles: SessionRoles) {
+        let before = std::mem::replace(&mut self.roles, roles);
+        if before.session() != self.roles.session() {
+            self.revision = Revision::next();
+        }
+        if before.current() == self.roles.current() {
+            return;
+        }
+        let path = self.show("search_path").unwrap_or_default();
+        // It was valid when it was set.
+        let _ = self.refresh("search_path", &path);
+    }
+
+    /// Whether policies leave out rows; otherwise they are an error.
+    pub fn has_row_security(&self) -> bool {
+        self.row_security
+    }
+
+    /// Whether `session_replication_role` is `replica`.
+    pub fn is_replica(&self) -> bool {
+        self.is_replica
+    }
+
+    /// 55000 for a statement that uses a user-defined view although `restrict_nonsystem_relation_kind` forbids that.
+    pub fn restricted_view(&self, state: &CatalogState, accesses: &Accesses) -> Option<Report> {
+        let mut used = accesses.relations.iter().filter(|access| self.restricts_views && access.relation >= FIRST_USER_OID);
+        let view = used.find_map(|access| state.view(access.relation))?;
+        Some(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("access to non-system view \"{}\" is restricted", view.name)))
+    }
+
+    /// Whether a function's SET clause has switched `transaction_read_only` on. SET and `set_config` change the transaction's modes instead.
+    pub fn is_read_only_by_function(&self) -> bool {
+        self.values.get("transaction_read_only").is_some_and(|value| value == "on")
+    }
+
+    /// Whether every error ends the session.
+    pub fn exits_on_error(&self) -> bool {
+        self.exits_on_error
+    }
+
+    /// The encoding of the texts that the client sends and receives.
+    pub fn client_encoding(&self) -> Charset {
+        self.client_encoding
+    }
+
+    /// How a client that has vanished is detected.
+    pub fn keepalive(&self) -> Keepalive {
+        self.keepalive
+    }
+
+    /// Changes whenever a built-in setting does.
+    pub fn revision(&self) -> Revision {
+        self.revision
+    }
+
+    /// Records the value of a setting that the server's configuration decides.
+    pub fn set_fixed(&mut self, name: &'static str, value: String) {
+        self.defaults.insert(name.to_owned(), value);
+    }
+
+    /// The database that the client asked for.
+    pub fn database(&self) -> &str {
+        &self.database
+    }
+
+    /// A setting's name as it is listed.
+    pub fn canonical_name(name: &str) -> String {
+        definition(name).map_or_else(|| name.to_ascii_lowercase(), |known| known.name.to_owned())
+    }
+
+    /// Who the session is, as SHOW prints it; `None` for other settings.
+    fn shown_roles(&self, name: &str) -> Option<String> {
+        Some(match name.to_ascii_lowercase().as_str() {
+            "role" => self.roles.shown_role().to_owned(),
+            "session_authorization" => self.roles.session().name.to_string(),
+            "is_superuser" => if self.roles.current().is_superuser { "on" } else { "off" }.to_owned(),
+            _ => return None,
+        })
+    }
+
+    /// The value that SHOW prints; 42704 for an unknown name.
+    pub fn show(&self, name: &str) -> Result<String, Report> {
+        if let Some(shown) = self.shown_roles(name) {
+            return Ok(shown);
+        }
+        let known = definition(name);
+        let key = known.map_or_else(|| name.to_ascii_lowercase(), |d| d.name.to_owned());
+        if let Some(value) = self.values.get(&key).or_else(|| self.defaults.get(&key)) {
+            return Ok(value.clone());
+        }
+        known.map(|d| d.default.clone()).ok_or_else(|| unknown(name))
+    }
+
+    /// (name, value, description) of all settings, in order.
+    pub fn all(&self) -> impl Iterator<Item = (&'static str, String, &'static str)> + '_ {
+        REGISTRY.iter().map(|d| (d.name, self.show(d.name).unwrap_or_default(), d.description))
+    }
+
+    /// All settings as pg_settings lists them.
+    pub fn described(&self) -> impl Iterator<Item = DescribedSetting> + '_ {
+        REGISTRY.iter().map(|d| {
+            let plain = |shown: &str| without_unit(d, shown);
+            DescribedSetting {
+                name: d.name,
+                value: plain(&self.show(d.name).unwrap_or_default()),
+                reset: plain(self.defaults.get(d.name).unwrap_or(&d.default)),
+                default: plain(&d.default),
+                unit: d.unit,
+                category: d.category,
+                description: d.description,
+                kind: d.type_name(),
+                bounds: match d.kind {
+                    Kind::Integer(low, high) => Some((low.to_string(), high.to_string())),
+                    Kind::Real(low, high) => Some((general(low), general(high))),
+                    _ => None,
+                },
+                words: if let Kind::Word(words) = &d.kind { Some(words) } else { None },
+                context: d.context,
+            }
+        })
+    }
+
+    /// Name and value of everything that ParameterStatus tells at the start.
+    pub fn reported(&self) -> impl Iterator<Item = (&'static str, String)> + '_ {
+        let own = ["is_superuser", "session_authorization"].into_iter();
+        own.chain(REGISTRY.iter().filter(|d| d.is_reported()).map(|d| d.name)).map(|name| (name, self.show(name).unwrap_or_default()))
+    }
+
+    /// Whether a change of this setting is told to the client; answers the name to tell.
+    pub fn reported_name(name: &str) -> Option<&'static str> {
+        definition(name).filter(|d| d.is_reported()).map(|d| d.name)
+    }
+
+    /// Sets a setting. Custom names (`a.b`) are kept as they are.
+    pub fn set(&mut self, name: &str, value: &str) -> Result<(), Report> {
+        let Some(known) = definition(name) else {
+            if name.contains('.') {
+                self.values.insert(name.to_ascii_lowercase(), value.to_owned());
+                return Ok(());
+            }
+            return Err(unknown(name));
+        };
+        self.check_privilege(known)?;
+        if known.is_fixed() {
+            // Setting it to what it is does no harm, and drivers do.
+            return if value.eq_ignore_ascii_case(&self.show(known.name)?) { Ok(()) } else { Err(fixed(known)) };
+        }
+        let value = check(known, &name.to_ascii_lowercase(), value, &self.format)?;
+        self.refresh(known.name, &value)?;
+        self.values.insert(known.name.to_owned(), value);
+        Ok(())
+    }
+
+    /// Whether the current role has the privilege to change a setting.
+    pub fn may_set(&self, name: &str) -> bool {
+        definition(name).is_none_or(|known| self.check_privilege(known).is_ok())
+    }
+
+    fn check_privilege(&self, known: &Definition) -> Result<(), Report> {
+        if known.context != "superuser" || self.roles.current().is_superuser {
+            return Ok(());
+        }
+        Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied to set parameter \"{}\"", known.name)))
+    }
+
+    /// Sets what RESET goes back to: the client's startup parameters.
+    pub fn set_default(&mut self, name: &str, value: &str) -> Result<(), Report> {
+        self.set(name, value)?;
+        let key = definition(name).map_or_else(|| name.to_ascii_lowercase(), |d| d.name.to_owned());
+        if let Some(value) = self.values.remove(&key) {
+            self.defaults.insert(key, value);
+        }
+        Ok(())
+    }
+
+    /// Back to the default.
+    pub fn reset(&mut self, name: &str) -> Result<(), Report> {
+        definition(name).map_or(Ok(()), |known| self.check_privilege(known))?;
+        self.restore_default(name)
+    }
+
+    fn restore_default(&mut self, name: &str) -> Result<(), Report> {
+        let Some(known) = definition(name) else {
+            let key = name.to_ascii_lowercase();
+            if !name.contains('.') {
+                return Err(unknown(name));
+            }
+            // The name stays known.
+            match self.values.get_mut(&key) {
+                Some(value) if !self.defaults.contains_key(&key) => value.clear(),
+                _ => drop(self.values.remove(&key)),
+            }
+            return Ok(());
+        };
+        if known.is_fixed() {
+            return Err(fixed(known));
+        }
+        self.values.remove(known.name);
+        let value = self.show(known.name)?;
+        self.refresh(known.name, &value)
+    }
+
+    /// Back to what the settings were. Custom names that have come since stay known, and are empty.
+    pub fn go_back(&mut self, before: Self) {
+        let later = std::mem::replace(self, before);
+        later.values.keys().for_each(|name| self.know(name));
+    }
+
+    /// A custom name is known from the first time on that it is set, for however long.
+    pub fn know(&mut self, name: &str) {
+        let name = name.to_ascii_lowercase();
+        if name.contains('.') && definition(&name).is_none() && !self.defaults.contains_key(&name) {
+            self.values.entry(name).or_default();
+        }
+    }
+
+    /// Back to the defaults, all of them.
+    pub fn reset_all(&mut self) {
+        let names: Vec<String> = self.values.keys().cloned().collect();
+        for name in names {
+            // A default was valid when it became one.
+            let _ = self.restore_default(&name);
+        }
+    }
+
+    /// Brings what is derived from a setting up to date.
+    fn refresh(&mut self, name: &str, value: &str) -> Result<(), Report> {
+        self.revision = Revision::next();
+        match name {
+            "DateStyle" => {
+                let (format, order) = settings_text::parse_date_style(value, &self.format)?;
+                (self.format.date_format, self.format.date_order) = (format, order);
+            }
+            "TimeZone" => self.format.time_zone = settings_text::parse_time_zone(value)?,
+            "IntervalStyle" => self.format.interval_style = settings_text::parse_interval_style(value)?,
+            "bytea_output" => self.format.bytea_output = settings_text::parse_bytea_output(value)?,
+            "extra_float_digits" => self.format.extra_float_digits = value.parse().unwrap_or(1),
+            "search_path" => {
+                let names = split_identifiers(value).ok_or_else(|| invalid(name, value))?;
+                let user = self.roles.current().name.to_string();
+                self.search_path = names.into_iter().map(|n| if n == "$user" { user.clone() } else { n }).collect();
+            }
+            "partita.index_freshness" => self.freshness = parse_freshness(value).ok_or_else(|| invalid(name, value))?,
+            "row_security" => self.row_security = value == "on",
+            "array_nulls" => self.format.array_nulls = value == "on",
+            "transform_null_equals" => self.null_equals = value == "on",
+            "session_replication_role" => self.is_replica = value == "replica",
+            "restrict_nonsystem_relation_kind" => self.restricts_views = restricts_views(value)?,
+            "exit_on_error" => self.exits_on_error = value == "on",
+            "client_encoding" => self.client_encoding = Charset::named(value).ok_or_else(|| invalid(name, value))??,
+            "tcp_keepalives_idle" => self.keepalive.idle = seconds(name, value),
+            "tcp_keepalives_interval" => self.keepalive.interval = seconds(name, value),
+            "tcp_keepalives_count" => self.keepalive.count = value.parse().ok().filter(|count| *count > 0),
+            "tcp_user_timeout" => self.keepalive.user_timeout = bound(value),
+            "deadlock_timeout" => self.timeouts.deadlock = bound(value),
+            "lock_timeout" => self.timeouts.lock = bound(value),
+            "statement_timeout" => self.timeouts.statement = bound(value),
+            "default_transaction_isolation" => self.default_modes.isolation = Isolation::named(value).unwrap_or_default(),
+            "default_transaction_read_only" => self.default_modes.read_only = value == "on",
+            "default_transaction_deferrable" => self.default_modes.deferrable = value == "on",
+            "idle_session_timeout" => self.timeouts.idle = bound(value),
+            "idle_in_transaction_session_timeout" => self.timeouts.idle_in_transaction = bound(value),
+            _ => return Ok(()),
+        }
+        let format = &self.format;
+        self.binding_key = format!(
+            "{}|{}|{}|{}|{}|{}|{:?}|{:?}|{:?}|{:?}|{:?}",
+            self.roles.current().oid,
+            self.row_security,
+            self.null_equals,
+            self.is_replica,
+            self.restricts_views,
+            format.array_nulls,
+            self.search_path,
+            format.time_zone,
+            format.date_order,
+            format.date_format,
+            format.interval_style,
+        )
+        .into();
+        Ok(())
+    }
+}
+
+/// A duration setting as a bound; 0 turns it off.
+fn bound(value: &str) -> Option<Duration> {
+    parse_duration(value).filter(|millis| *millis > 0).map(Duration::from_millis)
+}
+
+/// The same for a setting that counts seconds.
+fn seconds(name: &str, value: &str) -> Option<Duration> {
+    without_unit(definition(name)?, value).parse().ok().filter(|seconds| *seconds > 0).map(Duration::from_secs)
+}
+
+/// Whether a value of `restrict_nonsystem_relation_kind` lists views. There are no foreign tables to restrict.
+fn restricts_views(value: &str) -> Result<bool, Report> {
+    let wrong = |detail: String| invalid("restrict_nonsystem_relation_kind", value).with_detail(detail);
+    let kinds = split_identifiers(value).ok_or_else(|| wrong("List syntax is invalid.".to_owned()))?;
+    match kinds.iter().find(|kind| !matches!(kind.to_ascii_lowercase().as_str(), "view" | "foreign-table")) {
+        Some(unknown) => Err(wrong(format!("Unrecognized key word: \"{unknown}\"."))),
+        None => Ok(kinds.iter().any(|kind| kind.eq_ignore_ascii_case("view"))),
+    }
+}
+
+fn unknown(name: &str) -> Report {
+    Report::new(SqlState::UNDEFINED_OBJECT, format!("unrecognized configuration parameter \"{name}\""))
+}
+
+fn parse_freshness(text: &str) -> Option<FreshnessSetting> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "strong" => Some(FreshnessSetting::Strong),
+        "session" => Some(FreshnessSetting::Session),
+        "any" => Some(FreshnessSetting::Any),
+        other => parse_duration(other).map(|ms| FreshnessSetting::Within(Duration::from_millis(ms))),
+    }
+}
+
+/// The names of a list such as `"$user", public`; `None` when it is malformed.
+fn split_identifiers(list: &str) -> Option<Vec<String>> {
+    let mut names = Vec::new();
+    let mut rest = list.trim();
+    while !rest.is_empty() {
+        let name;
+        if let Some(quoted) = rest.strip_prefix('"') {
+            let end = quoted.find('"')?;
+            name = quoted[..end].to_owned();
+            rest = quoted[end + 1..].trim_start();
+        } else {
+            let end = rest.find(',').unwrap_or(rest.len());
+            name = rest[..end].trim().trim_matches('\'').to_ascii_lowercase();
+            rest = &rest[end..];
+        }
+        if !name.is_empty() {
+            names.push(name);
+        }
+        if rest.is_empty() {
+            break;
+        }
+        rest = rest.strip_prefix(',')?.trim_start();
+    }
+    Some(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_registry_is_sorted_and_its_defaults_are_valid() {
+        assert!(REGISTRY.windows(2).all(|w| w[0].name.to_ascii_lowercase() < w[1].name.to_ascii_lowercase()));
+        let mut settings = Settings::new("u", "d");
+        for d in REGISTRY.iter() {
+            settings.set(d.name, &d.default).unwrap();
+            assert_eq!(settings.show(d.name).unwrap(), d.default, "{}", d.name);
+        }
+    }
+
+    #[test]
+    fn lists() {
+        assert_eq!(split_identifiers("\"$user\", Public , \"A b\"").unwrap(), ["$user", "public", "A b"]);
+        assert_eq!(split_identifiers("\"a"), None);
+    }
+
+    #[test]
+    fn reset_goes_back_to_the_startup_value() {
+        let mut settings = Settings::new("u", "d");
+        settings.set_default("TimeZone", "Europe/Berlin").unwrap();
+        settings.set("timezone", "UTC").unwrap();
+        settings.reset("timezone").unwrap();
+        assert_eq!(settings.show("TIMEZONE").unwrap(), "Europe/Berlin");
+        assert!(settings.set("nosuch", "1").is_err() && settings.set("a.b", "1").is_ok());
+    }
+}

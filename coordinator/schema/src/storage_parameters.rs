@@ -1,0 +1,59 @@
+//! Partitioning as storage parameters.
+//!
+//! pg_dump knows nothing of Partita's clauses, but it copies `pg_class.reloptions` into `WITH (…)`. So everything that decides where rows and index entries are
+//! stored can also be written as a parameter. [`shown`] derives the parameters from the catalog's objects, so that they are right after any rename or schema
+//! change; [`colocation`] names the groups of co-located tables. docs/backup.md lists the parameters.
+
+pub mod colocation;
+pub mod shown;
+
+use catalog::objects::{IndexColumn, Table};
+
+/// A storage parameter: name and value.
+pub type Parameter = (String, String);
+
+pub const PARTITION_BY: &str = "partition_by";
+
+pub const SPLIT_AT: &str = "split_at";
+
+pub const KEY_COLUMNS: &str = "key_columns";
+
+pub const PARTITIONS: &str = "partitions";
+
+pub const BUCKETS: &str = "buckets";
+
+pub const POLICY: &str = "policy";
+
+pub const COLOCATE_WITH: &str = "colocate_with";
+
+pub const COLOCATION_GROUP: &str = "colocation_group";
+
+pub const SCOPE: &str = "scope";
+
+pub const MAINTENANCE: &str = "maintenance";
+
+/// The parameters of tables that PostgreSQL does not have.
+const OF_TABLES: [&str; 8] = [PARTITION_BY, SPLIT_AT, KEY_COLUMNS, PARTITIONS, BUCKETS, POLICY, COLOCATE_WITH, COLOCATION_GROUP];
+
+/// The parameters of indexes that PostgreSQL does not have.
+pub const OF_INDEXES: [&str; 5] = [SCOPE, MAINTENANCE, PARTITION_BY, SPLIT_AT, PARTITIONS];
+
+pub fn value<'a>(parameters: &'a [Parameter], name: &str) -> Option<&'a str> {
+    parameters.iter().rev().find(|(given, _)| given == name).map(|(_, value)| value.as_str())
+}
+
+/// What the placement of an index depends on, apart from its parameters.
+#[derive(Clone, Copy)]
+pub struct IndexShape<'a> {
+    pub columns: &'a [IndexColumn],
+    /// A unique index, or the index of a deferrable key.
+    pub unique: bool,
+    pub has_entries: bool,
+}
+
+impl IndexShape<'_> {
+    /// A local unique index is sound only if equal keys are in the same partition.
+    pub fn can_be_local(self, table: &Table) -> bool {
+        !self.unique || table.partitioning.columns.iter().all(|attnum| self.columns.iter().any(|column| column.attnum == *attnum))
+    }
+}

@@ -1,0 +1,569 @@
+//! All that writing to a table needs, computed once for each catalog version: where columns stand in the stored row, how the key is made, which
+//! constraints are checked, which synchronous index entries go along.
+//!
+//! A *visible row* has one value for each column that `*` shows; a *stored row* has one for each column that the table ever had, plus the hidden
+//! row id of a table without a primary key.
+
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use catalog::objects::{Enforcement, Generated, Index, IndexColumn, IndexScope, IndexState, Maintenance, PartitionMap, Table};
+use catalog::shadow::own_name;
+use catalog::state::CatalogState;
+use catalog::triggers::Trigger;
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::ids::{CatalogVersion, Oid};
+use common::row::{self, Field, RowReader};
+use common::sqlstate::SqlState;
+use common::types::{Scalar, SqlType};
+use functions::context::SessionSettings;
+use functions::domains::Guard;
+use partition::bounds::Bounds;
+use query::row_expression::RowExpression;
+use query::stored_expression::IndexedValues;
+use rpc::worker_api::{LockMode, Precondition};
+use sql::bound::ViewCheck;
+use types::format_settings::FormatSettings;
+
+use crate::foreign_keys::TableKeys;
+use crate::partition_routing::Membership;
+use crate::write_set::{Destination, Refusal, RefusalKind, RowEvent, WriteSet};
+
+/// A CHECK constraint, ready to run over visible rows.
+pub struct CompiledCheck {
+    pub name: String,
+    pub condition: RowExpression,
+}
+
+/// What a type's domains want of its values, ready to run; `None`: nothing.
+pub fn guard(ty: SqlType, domain: Option<Oid>, settings: &SessionSettings) -> Result<Option<Guard>, Report> {
+    let conditions = sql::domain_conditions(ty, domain, settings).map_err(|e| e.report())?;
+    Ok(conditions.map(|conditions| Guard::new(Arc::new(conditions), settings)))
+}
+
+/// What is wrong with a value for what a guard is for.
+pub fn check_domain(guard: &Guard, value: &Datum) -> Result<(), Report> {
+    guard.check(value).map_err(|error| query::errors::report(&error))
+}
+
+/// What the domains of parameters' types want of their values.
+pub fn check_parameters(types: &[SqlType], values: &[Datum], settings: impl FnOnce() -> SessionSettings) -> Result<(), Report> {
+    let may_refuse = |ty: &SqlType| ty.alias.is_some() || ty.scalar.is_row();
+    if !types.iter().any(may_refuse) {
+        return Ok(());
+    }
+    let settings = settings();
+    for (ty, value) in types.iter().zip(values).filter(|(ty, _)| may_refuse(ty)) {
+        if let Some(guard) = guard(*ty, ty.alias_oid(), &settings)? {
+            check_domain(&guard, value)?;
+        }
+    }
+    Ok(())
+}
+
+/// A synchronous global index: its entries are written with the row.
+pub struct SyncIndex {
+    pub index: Arc<Index>,
+    pub map: Arc<PartitionMap>,
+    pub bounds: Arc<Bounds>,
+    indexed: IndexedValues,
+    /// Places of the included columns in the stored row.
+    include: Vec<usize>,
+    /// Types of the entry's value: the table key, then the included columns.
+    value_types: Vec<SqlType>,
+}
+
+/// An entry of a synchronous global index.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct IndexEntry {
+    pub key: Bytes,
+    pub value: Bytes,
+    /// Whether no other row may have it.
+    pub is_unique: bool,
+}
+
+impl IndexEntry {
+    pub fn precondition(&self) -> Precondition {
+        if self.is_unique { Precondition::Absent } else { Precondition::None }
+    }
+}
+
+/// A table that is written to, at one catalog version.
+pub struct TargetTable {
+    pub version: CatalogVersion,
+    pub table: Arc<Table>,
+    pub schema_name: String,
+    pub map: Arc<PartitionMap>,
+    pub bounds: Arc<Bounds>,
+    /// For each visible column, its place in the stored row.
+    pub visible: Arc<[usize]>,
+    pub row_types: Arc<[SqlType]>,
+    pub missing: Arc<[Datum]>,
+    /// For each key column, its place in the stored row.
+    pub key_places: Vec<usize>,
+    pub checks: Vec<CompiledCheck>,
+    /// What the views through which rows are written want of them.
+    view_checks: Vec<CompiledCheck>,
+    /// What domains want of visible columns.
+    domains: Vec<(usize, Guard)>,
+    /// (place in the visible row, what makes the value of it)
+    generated: Vec<(usize, RowExpression)>,
+    pub sync_indexes: Vec<SyncIndex>,
+    /// The place of the hidden row id.
+    pub row_id: Option<usize>,
+    /// The constraint that the table's own key enforces.
+    pub key_constraint: Option<Oid>,
+    /// Columns of some unique key: who changes one of them locks the row against those who look at its keys.
+    key_columns: BTreeSet<i16>,
+    /// Which rows it may have, as a partition.
+    membership: Membership,
+    /// Triggers of a table from which it inherits read its changed rows.
+    pub is_watched: bool,
+    /// Its foreign keys and those to it, if there are any.
+    pub foreign_keys: Option<TableKeys>,
+}
+
+impl TargetTable {
+    /// Collects it.
+    pub fn new(state: &CatalogState, table: &Arc<Table>, settings: &SessionSettings) -> Result<Self, Report> {
+        let missing_map = || Report::internal(format!("table \"{}\" has no partition map", table.name));
+        let map = state.partition_map(table.storage).ok_or_else(missing_map)?;
+        let bounds = state.bounds(table.storage).ok_or_else(missing_map)?;
+        let visible: Arc<[usize]> = table.visible_columns().map(|c| place(c.attnum)).collect();
+        let names: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
+        let mut checks = Vec::with_capacity(table.checks.len());
+        let reader = LazyCell::new(|| settings.for_definition());
+        for check in &table.checks {
+            let expr = sql::bind_expression(&check.expression, &names, Scalar::Bool.into(), &reader).map_err(|e| e.report())?;
+            let types: Vec<SqlType> = names.iter().map(|(_, ty, _)| *ty).collect();
+            checks.push(CompiledCheck {
+                name: check.name.clone(),
+                condition: RowExpression::compile(&expr.expr, &[("t", &types)], &[], Scalar::Bool.into(), settings)?,
+            });
+        }
+        let mut domains = Vec::new();
+        for (at, column) in table.visible_columns().enumerate() {
+            domains.extend(guard(column.ty, column.domain, settings)?.map(|guard| (at, guard)));
+        }
+        let types: Vec<SqlType> = names.iter().map(|(_, ty, _)| *ty).collect();
+        let mut generated = Vec::new();
+        for (at, column) in table.visible_columns().enumerate().filter(|(_, c)| c.generated == Some(Generated::Stored)) {
+            let text = column.default.as_deref().unwrap_or("NULL");
+            let bound = sql::bind_expression(text, &names, column.ty, &reader).map_err(|e| e.report())?;
+            generated.push((at, RowExpression::compile(&bound.expr, &[("t", &types)], &[], column.ty, settings)?));
+        }
+        let mut sync_indexes = Vec::new();
+        for oid in &table.indexes {
+            let Some(index) = state.index(*oid) else { continue };
+            if matches!(index.scope, IndexScope::Global { maintenance: Maintenance::Sync, .. }) {
+                sync_indexes.push(SyncIndex::new(state, &index, table)?);
+            }
+        }
+        let key_constraint = table.uniques.iter().find(|u| u.enforced_by == Enforcement::TableKey).map(|u| u.oid);
+        let unique_indexes = table.indexes.iter().filter_map(|oid| state.index(*oid)).filter(|index| index.unique);
+        // Foreign keys cannot point to what is computed, or to some of the rows.
+        let whole = unique_indexes.filter(|index| index.computations().next().is_none());
+        let mut key_columns: BTreeSet<i16> = whole.flat_map(|i| i.columns.iter().map(|c| c.attnum).collect::<Vec<_>>()).collect();
+        key_columns.extend(table.uniques.iter().flat_map(|unique| &unique.columns));
+        key_columns.extend(&table.partitioning.key_columns);
+        Ok(Self {
+            key_columns,
+            version: state.version(),
+            schema_name: state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default(),
+            map,
+            bounds,
+            visible,
+            row_types: table.row_types().into(),
+            missing: table.missing_values().into(),
+            key_places: table.partitioning.key_columns.iter().map(|a| place(*a)).collect(),
+            checks,
+            view_checks: Vec::new(),
+            membership: Membership::new(state, table),
+            is_watched: watchers(state, table).next().is_some(),
+            domains,
+            generated,
+            sync_indexes,
+            row_id: table.columns.iter().position(|c| c.hidden && !c.dropped),
+            key_constraint,
+            foreign_keys: TableKeys::new(state, table, settings)?,
+            table: Arc::clone(table),
+        })
+    }
+
+    /// The same for rows that are written through views.
+    pub fn through_views(mut self, checks: &[ViewCheck], settings: &SessionSettings) -> Result<Self, Report> {
+        let types: Vec<SqlType> = self.visible.iter().map(|&at| self.row_types[at]).collect();
+        for check in checks {
+            let condition = RowExpression::compile(&check.condition, &[("t", &types)], &[], Scalar::Bool.into(), settings)?;
+            self.view_checks.push(CompiledCheck { name: check.view.clone(), condition });
+        }
+        Ok(self)
+    }
+
+    /// Of visible columns that an UPDATE assigns, by place, those that belong to a unique key.
+    pub fn assigned_keys(&self, assigned: impl Iterator<Item = usize>) -> impl Iterator<Item = usize> {
+        assigned.filter(|at| {
+            let attnum = self.visible.get(*at).and_then(|stored| self.table.columns.get(*stored)).map(|column| column.attnum);
+            attnum.is_some_and(|attnum| self.key_columns.contains(&attnum))
+        })
+    }
+
+    /// How an UPDATE locks rows whose visible columns at these places it changes.
+    pub fn lock_mode(&self, changed: impl Iterator<Item = usize>) -> LockMode {
+        if self.assigned_keys(changed).next().is_some() { LockMode::ForUpdate } else { LockMode::ForNoKeyUpdate }
+    }
+
+    /// Whether two forms of a stored row have the same values in all unique keys.
+    pub fn has_same_keys(&self, a: &[u8], b: &[u8]) -> Result<bool, Report> {
+        let (a, b) = (self.decode(a)?, self.decode(b)?);
+        Ok(self.key_columns.iter().all(|attnum| a[place(*attnum)] == b[place(*attnum)]))
+    }
+
+    /// Where the table's rows go.
+    pub fn destination(&self) -> Destination<'_> {
+        Destination { relation: self.table.storage, map: &self.map, bounds: &self.bounds, constraint: self.key_constraint }
+    }
+
+    /// The stored row of a visible one; `row_id` fills the hidden column.
+    pub fn stored(&self, visible: Vec<Datum>, row_id: Option<i64>) -> Vec<Datum> {
+        let mut stored = vec![Datum::Null; self.row_types.len()];
+        for (value, &at) in visible.into_iter().zip(self.visible.iter()) {
+            stored[at] = value;
+        }
+        if let (Some(at), Some(id)) = (self.row_id, row_id) {
+            stored[at] = Datum::Int8(id);
+        }
+        stored
+    }
+
+    /// The visible columns of a stored row.
+    pub fn visible_of(&self, stored: &[Datum]) -> Vec<Datum> {
+        self.visible.iter().map(|&at| stored[at].clone()).collect()
+    }
+
+    /// The encoded key of a stored row.
+    pub fn key(&self, stored: &[Datum]) -> Result<Bytes, Report> {
+        let values: Vec<Datum> = self.key_places.iter().map(|&at| stored[at].clone()).collect();
+        let mut key = Vec::with_capacity(32);
+        self.table.partitioning.key.encode(&values, &mut key).map_err(|e| e.report())?;
+        Ok(key.into())
+    }
+
+    /// The bytes of a stored row.
+    pub fn encode(&self, stored: &[Datum]) -> Result<Bytes, Report> {
+        let mut out = Vec::with_capacity(64);
+        row::encode_row(&self.row_types, stored, &mut out).map_err(|e| e.report())?;
+        Ok(out.into())
+    }
+
+    /// The values of a stored row's bytes.
+    pub fn decode(&self, bytes: &[u8]) -> Result<Vec<Datum>, Report> {
+        row::decode_row(&self.row_types, &self.missing, bytes).map_err(|e| e.report())
+    }
+
+    /// Fills in the columns that are made of a visible row's others.
+    pub fn generate(&self, visible: &mut [Datum]) -> Result<(), Report> {
+        for (at, expression) in &self.generated {
+            visible[*at] = expression.evaluate(&[visible], &[])?;
+        }
+        Ok(())
+    }
+
+    /// Whether a column's value is made of the row's others.
+    pub fn is_generated(&self, visible: usize) -> bool {
+        self.generated.iter().any(|(at, _)| *at == visible)
+    }
+
+    /// What the domain of a visible column demands of a value.
+    pub fn check_domain(&self, column: usize, value: &Datum) -> Result<(), Report> {
+        self.domains.iter().filter(|(at, _)| *at == column).try_for_each(|(_, guard)| check_domain(guard, value))
+    }
+
+    /// What domains demand, NOT NULL and CHECK, over a visible row.
+    pub fn check(&self, visible: &[Datum], format: &FormatSettings) -> Result<(), Report> {
+        for (at, guard) in &self.domains {
+            check_domain(guard, &visible[*at])?;
+        }
+        for (column, value) in self.table.visible_columns().zip(visible) {
+            if column.not_null && value.is_null() {
+                let mut report = Report::new(
+                    SqlState::NOT_NULL_VIOLATION,
+                    format!("null value in column \"{}\" of relation \"{}\" violates not-null constraint", column.name, self.table.name),
+                )
+                .with_detail(self.failing_row(visible, format));
+                report.column = Some(column.name.clone());
+                return Err(self.named(report, None));
+            }
+        }
+        for check in &self.checks {
+            if check.condition.evaluate(&[visible], &[])? == Datum::Bool(false) {
+                let report = Report::new(
+                    SqlState::CHECK_VIOLATION,
+                    format!("new row for relation \"{}\" violates check constraint \"{}\"", self.table.name, check.name),
+                )
+                .with_detail(self.failing_row(visible, format));
+                return Err(self.named(report, Some(&check.name)));
+            }
+        }
+        if !self.is_home_of(visible)? {
+            let message = format!("new row for relation \"{}\" violates partition constraint", self.table.name);
+            return Err(self.named(Report::new(SqlState::CHECK_VIOLATION, message).with_detail(self.failing_row(visible, format)), None));
+        }
+        for check in &self.view_checks {
+            if !check.condition.holds(&[visible], &[])? {
+                let message = format!("new row violates check option for view \"{}\"", check.name);
+                return Err(Report::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message).with_detail(self.failing_row(visible, format)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a visible row may be in this table: a partition has those within its bound alone.
+    pub fn is_home_of(&self, visible: &[Datum]) -> Result<bool, Report> {
+        self.membership.holds(visible)
+    }
+
+    fn failing_row(&self, visible: &[Datum], format: &FormatSettings) -> String {
+        /// PostgreSQL shows this many bytes of a value.
+        const SHOWN_MAX: usize = 64;
+        let shown = self.table.visible_columns().zip(visible).map(|(column, value)| {
+            if value.is_null() {
+                return "null".to_owned();
+            }
+            let text = types::text_output::to_text(value, column.ty, format);
+            match text.char_indices().nth(SHOWN_MAX) {
+                Some((cut, _)) => format!("{}...", &text[..cut]),
+                None => text,
+            }
+        });
+        format!("Failing row contains ({}).", shown.collect::<Vec<_>>().join(", "))
+    }
+
+    /// With the names of the table and a constraint of it.
+    pub fn named(&self, mut report: Report, constraint: Option<&str>) -> Report {
+        report.schema = Some(self.schema_name.clone());
+        report.table = Some(self.table.name.clone());
+        report.constraint = constraint.map(str::to_owned);
+        report
+    }
+
+    /// Leaves an event with a write, if a foreign key or a trigger is concerned.
+    fn note(&self, writes: &mut WriteSet, key: &Bytes, old: Option<&[Datum]>, new: Option<&[Datum]>, moves: bool) {
+        if self.foreign_keys.as_ref().is_some_and(|keys| keys.concern(old, new, moves)) || self.fires_after_rows() {
+            let (old, new) = (old.map(<[Datum]>::to_vec), new.map(<[Datum]>::to_vec));
+            writes.add_event(RowEvent { table: self.table.oid, key: key.clone(), old, new });
+        }
+    }
+
+    /// Adds a new row and its synchronous index entries.
+    pub fn add_insert(&self, writes: &mut WriteSet, key: Bytes, stored: &[Datum]) -> Result<(), Report> {
+        self.note(writes, &key, None, Some(stored), false);
+        self.put(writes, key, stored)
+    }
+
+    fn put(&self, writes: &mut WriteSet, key: Bytes, stored: &[Datum]) -> Result<(), Report> {
+        let row = self.encode(stored)?;
+        for index in &self.sync_indexes {
+            if let Some(entry) = index.entry(stored, &key)? {
+                let precondition = entry.precondition();
+                writes.add(index.destination(), entry.key, Some(entry.value), precondition);
+            }
+        }
+        writes.add(self.destination(), key, Some(row), Precondition::Absent);
+        Ok(())
+    }
+
+    /// Adds the removal of a row and of its synchronous index entries.
+    pub fn add_delete(&self, writes: &mut WriteSet, key: Bytes, old: &[Datum], precondition: Precondition) -> Result<(), Report> {
+        self.note(writes, &key, Some(old), None, false);
+        self.remove(writes, key, old, precondition)
+    }
+
+    fn remove(&self, writes: &mut WriteSet, key: Bytes, old: &[Datum], precondition: Precondition) -> Result<(), Report> {
+        for index in &self.sync_indexes {
+            if let Some(entry) = index.entry(old, &key)? {
+                writes.add(index.destination(), entry.key, None, Precondition::None);
+            }
+        }
+        writes.add(self.destination(), key, None, precondition);
+        Ok(())
+    }
+
+    /// Adds the change of a row: in place, or from one key to another.
+    pub fn add_update(
+        &self,
+        writes: &mut WriteSet,
+        key: Bytes,
+        old: &[Datum],
+        new: &[Datum],
+        precondition: Precondition,
+    ) -> Result<(), Report> {
+        let new_key = self.key(new)?;
+        self.note(writes, &new_key, Some(old), Some(new), new_key != key);
+        if new_key != key {
+            self.remove(writes, key, old, precondition)?;
+            return self.put(writes, new_key, new);
+        }
+        for index in &self.sync_indexes {
+            let (before, after) = (index.entry(old, &key)?, index.entry(new, &key)?);
+            let stays = matches!((&before, &after), (Some(before), Some(after)) if before.key == after.key);
+            if before == after {
+                continue;
+            }
+            if let Some(before) = before.filter(|_| !stays) {
+                writes.add(index.destination(), before.key, None, Precondition::None);
+            }
+            if let Some(after) = after {
+                let precondition = if stays { Precondition::None } else { after.precondition() };
+                writes.add(index.destination(), after.key, Some(after.value), precondition);
+            }
+        }
+        writes.add(self.destination(), key, Some(self.encode(new)?), precondition);
+        Ok(())
+    }
+
+    /// The error of a refused write that is a duplicate; `None` when the row merely changed. `state` names indexes without a constraint.
+    pub fn duplicate_error(&self, refusal: &Refusal, state: &CatalogState, format: &FormatSettings) -> Option<Report> {
+        let RefusalKind::Duplicate { constraint, .. } = &refusal.kind else { return None };
+        let by_index = self.sync_indexes.iter().find(|i| i.index.storage == refusal.relation).map(|i| i.index.oid);
+        let named = by_index.or(*constraint);
+        let unique = named.and_then(|oid| self.table.uniques.iter().find(|u| u.oid == oid || u.enforced_by == Enforcement::Index(oid)));
+        let index = named.and_then(|oid| state.index(oid));
+        let name = match (unique, &index) {
+            (Some(unique), _) => unique.name.clone(),
+            (None, Some(index)) => own_name(&index.name).to_owned(),
+            (None, None) => format!("{}_pkey", self.table.name),
+        };
+        let columns = unique.map_or_else(|| self.table.partitioning.key_columns.clone(), |unique| unique.columns.clone());
+        let report = Report::new(SqlState::UNIQUE_VIOLATION, format!("duplicate key value violates unique constraint \"{name}\""));
+        let report = match self.key_detail(refusal, &columns, index.as_deref(), format) {
+            Some(detail) => report.with_detail(detail),
+            None => report,
+        };
+        Some(self.named(report, Some(&name)))
+    }
+
+    /// `Key (a, b)=(1, x) already exists.`: the values of a global index's entry, of the refused row in a local index, or of the table's key.
+    fn key_detail(&self, refusal: &Refusal, columns: &[i16], index: Option<&Index>, format: &FormatSettings) -> Option<String> {
+        let of_table = |attnum: i16| self.table.column(attnum).map(|column| (column.name.clone(), column.ty));
+        let of_index = |column: &IndexColumn| match &column.expression {
+            Some(expression) => Some((crate::names::in_parentheses(&expression.text), expression.ty)),
+            None => of_table(column.attnum),
+        };
+        let (shown, values): (Option<Vec<(String, SqlType)>>, _) = match (index, &refusal.row) {
+            (Some(index), _) if index.storage == refusal.relation => {
+                let IndexScope::Global { partitioning, .. } = &index.scope else { return None };
+                (index.columns.iter().map(of_index).collect(), partitioning.key.decode(&refusal.key).0)
+            }
+            (Some(index), Some(row)) => {
+                let indexed = IndexedValues::new(&self.table, index).ok()?;
+                (index.columns.iter().map(of_index).collect(), indexed.of(&self.decode(row).ok()?).ok()?)
+            }
+            _ if refusal.relation == self.table.storage => {
+                let keyed = &self.table.partitioning.key_columns;
+                let (all, _) = self.table.partitioning.key.decode(&refusal.key);
+                let value = |attnum: &i16| all.get(keyed.iter().position(|a| a == attnum)?).cloned();
+                (columns.iter().map(|attnum| of_table(*attnum)).collect(), columns.iter().map(value).collect::<Option<_>>()?)
+            }
+            _ => return None,
+        };
+        let (names, types): (Vec<String>, Vec<SqlType>) = shown?.into_iter().unzip();
+        let text = |(value, ty): (&Datum, SqlType)| match value {
+            Datum::Null => "null".to_owned(),
+            // A key has values without the form that their type gives them.
+            value => match types::typmod::apply_typmod(value.clone(), ty, true) {
+                Ok(value) => types::text_output::to_text(&value, ty, format),
+                Err(_) => types::text_output::to_text(value, ty, format),
+            },
+        };
+        let texts: Vec<String> = values.iter().zip(types).map(text).collect();
+        Some(format!("Key ({})=({}) already exists.", names.join(", "), texts.join(", ")))
+    }
+}
+
+impl SyncIndex {
+    /// Collects what writing entries needs.
+    pub fn new(state: &CatalogState, index: &Arc<Index>, table: &Table) -> Result<Self, Report> {
+        let missing_map = || Report::internal(format!("index \"{}\" has no partition map", index.name));
+        let include: Vec<usize> = index.include.iter().map(|a| place(*a)).collect();
+        let mut value_types = vec![Scalar::Bytea.into()];
+        value_types.extend(include.iter().map(|&at| table.columns[at].ty));
+        Ok(Self {
+            map: state.partition_map(index.storage).ok_or_else(missing_map)?,
+            bounds: state.bounds(index.storage).ok_or_else(missing_map)?,
+            indexed: IndexedValues::new(table, index)?,
+            include,
+            value_types,
+            index: Arc::clone(index),
+        })
+    }
+
+    /// Whether it may be read.
+    pub fn is_ready(&self) -> bool {
+        self.index.state == IndexState::Ready
+    }
+
+    pub fn destination(&self) -> Destination<'_> {
+        Destination { relation: self.index.storage, map: &self.map, bounds: &self.bounds, constraint: Some(self.index.oid) }
+    }
+
+    /// The entry of a stored row; `None` for a row that a partial index does not have.
+    pub fn entry(&self, stored: &[Datum], table_key: &Bytes) -> Result<Option<IndexEntry>, Report> {
+        if !self.indexed.covers(stored)? {
+            return Ok(None);
+        }
+        let values = self.indexed.of(stored)?;
+        let is_unique = self.indexed.are_unique(&values);
+        let key_schema = match &self.index.scope {
+            IndexScope::Global { partitioning, .. } => &partitioning.key,
+            IndexScope::Local => &self.index.key,
+        };
+        let mut key = Vec::with_capacity(48);
+        key_schema.encode(&values, &mut key).map_err(|e| e.report())?;
+        if !is_unique {
+            key.extend_from_slice(table_key);
+        }
+        let mut value = vec![Datum::Bytea(table_key.clone())];
+        value.extend(self.include.iter().map(|&at| stored[at].clone()));
+        let mut out = Vec::with_capacity(32);
+        row::encode_row(&self.value_types, &value, &mut out).map_err(|e| e.report())?;
+        Ok(Some(IndexEntry { key: key.into(), value: out.into(), is_unique }))
+    }
+}
+
+/// The table key in the value of an index entry.
+pub fn table_key(value: &[u8]) -> Result<Bytes, Report> {
+    match RowReader::new(value).and_then(|mut reader| reader.next_field(Scalar::Bytea.into())).map_err(|e| e.report())? {
+        Some(Field::Bytea(key)) => Ok(Bytes::copy_from_slice(key)),
+        _ => Err(Report::internal("an index entry has no table key")),
+    }
+}
+
+/// A column's place in the stored row.
+pub fn place(attnum: i16) -> usize {
+    usize::try_from(attnum).unwrap_or(1).saturating_sub(1)
+}
+
+/// The tables from which one inherits, directly or not, whose triggers read changed rows as tables: these have the rows of all.
+pub fn watchers(state: &CatalogState, table: &Table) -> impl Iterator<Item = Arc<Table>> + use<> {
+    let mut found: Vec<Arc<Table>> = table.parents.iter().filter_map(|parent| state.table(*parent)).collect();
+    let mut at = 0;
+    while let Some(parents) = found.get(at).map(|table| table.parents.clone()) {
+        let new = |parent: &Oid| !found.iter().any(|known| known.oid == *parent);
+        let above: Vec<Arc<Table>> = parents.iter().filter(|parent| new(parent)).filter_map(|parent| state.table(*parent)).collect();
+        found.extend(above);
+        at += 1;
+    }
+    found.into_iter().filter(|table| table.triggers.iter().any(Trigger::has_transition_tables))
+}
+
+impl TargetTable {
+    /// Whether triggers must know of rows once they are written.
+    pub fn fires_after_rows(&self) -> bool {
+        let needs_rows = |trigger: &Trigger| trigger.is_row || trigger.has_transition_tables();
+        self.is_watched || self.table.triggers.iter().any(|trigger| needs_rows(trigger) && trigger.is_after() && trigger.is_enabled)
+    }
+}

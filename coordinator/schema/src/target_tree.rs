@@ -1,0 +1,180 @@
+//! The tables whose rows a statement changes when it names one: that table, and those that inherit from it.
+//!
+//! A plan gives the named table's columns of each row, and the oid of the row's own table ([`sql::bound::ROW_IDENTITY`]). The row is then changed as one
+//! of that table, with its own constraints, indexes and triggers; its other columns stay.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use catalog::objects::{Enforcement, UniqueConstraint};
+use catalog::state::CatalogState;
+use common::datum::Datum;
+use common::error::Report;
+use common::ids::{CatalogVersion, Oid};
+use datafusion::common::Column;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::logical_expr::Expr;
+use functions::context::SessionSettings;
+use sql::bound::{ConflictAction, OnConflict, ViewCheck};
+use types::format_settings::FormatSettings;
+
+use crate::partition_routing::PartitionRouter;
+use crate::schema_view::SchemaView;
+use crate::target_table::TargetTable;
+use crate::write_set::Refusal;
+
+/// See the module.
+pub struct TargetTree {
+    /// The named table comes first.
+    members: Vec<Member>,
+    /// Places among the members; empty when there is one.
+    by_oid: HashMap<Oid, usize>,
+    /// How the rows are dealt out, when the named table is partitioned.
+    division: Option<Arc<PartitionRouter>>,
+}
+
+/// One of the tables.
+pub struct Member {
+    pub target: Arc<TargetTable>,
+    /// For each visible column of the named table, its place among the visible columns of this one; `None`: they are the same.
+    places: Option<Vec<usize>>,
+}
+
+impl TargetTree {
+    /// The tables that changing the rows of one changes; new rows fulfil `checks`, which are over the columns of the named one.
+    pub fn new(view: &SchemaView, named: Oid, checks: &[ViewCheck], settings: &SessionSettings) -> Result<Self, Report> {
+        let gone = || Report::internal("the target of a change has gone");
+        let root = view.target_through(named, checks, settings)?.ok_or_else(gone)?;
+        let mut tree = Self { members: vec![Member { target: root, places: None }], by_oid: HashMap::new(), division: None };
+        tree.division = view.division(&tree.root().table);
+        if view.state().children(named).next().is_none() {
+            return Ok(tree);
+        }
+        for heir in view.state().descendants(named) {
+            let place = |name: &String| heir.visible_columns().position(|column| column.name == *name).ok_or_else(gone);
+            let places = tree.root().table.visible_columns().map(|column| place(&column.name)).collect::<Result<Vec<usize>, _>>()?;
+            let checks = checks.iter().map(|check| moved(check, &places)).collect::<Result<Vec<_>, _>>()?;
+            let target = view.target_through(heir.oid, &checks, settings)?.ok_or_else(gone)?;
+            tree.members.push(Member { target, places: Some(places) });
+        }
+        tree.by_oid = tree.members.iter().enumerate().map(|(at, member)| (member.target.table.oid, at)).collect();
+        Ok(tree)
+    }
+
+    /// The named table.
+    pub fn root(&self) -> &Arc<TargetTable> {
+        &self.members[0].target
+    }
+
+    /// The catalog version of all of them.
+    pub fn version(&self) -> CatalogVersion {
+        self.root().version
+    }
+
+    /// All of them, the named one first.
+    pub fn members(&self) -> &[Member] {
+        &self.members
+    }
+
+    /// The place of a table among the members.
+    pub fn place(&self, table: Oid) -> Result<usize, Report> {
+        if self.root().table.oid == table {
+            return Ok(0);
+        }
+        self.by_oid.get(&table).copied().ok_or_else(|| Report::internal("a row is of a table that is not changed"))
+    }
+
+    /// The member whose rows are in a table.
+    pub fn member(&self, table: Oid) -> Result<&Member, Report> {
+        self.place(table).map(|place| &self.members[place])
+    }
+
+    /// Whether the rows are in partitions of the named table.
+    pub fn is_divided(&self) -> bool {
+        self.division.is_some()
+    }
+
+    /// The table that a new row, with the columns of the named one, goes to.
+    pub fn route(&self, row: &[Datum], format: &FormatSettings) -> Result<&Member, Report> {
+        match &self.division {
+            Some(division) => self.member(division.route(row, format)?),
+            None => Ok(&self.members[0]),
+        }
+    }
+
+    /// As [`TargetTable::duplicate_error`], of the table that it happened in.
+    pub fn duplicate_error(&self, refusal: &Refusal, state: &CatalogState, format: &FormatSettings) -> Option<Report> {
+        let table = state.table_of_storage(refusal.relation).map(|table| table.oid);
+        let member = table.and_then(|table| self.member(table).ok());
+        member.map_or_else(|| self.root(), |member| &member.target).duplicate_error(refusal, state, format)
+    }
+}
+
+impl Member {
+    /// A visible row in which the named table's columns have new values.
+    pub fn changed(&self, mut row: Vec<Datum>, named: Vec<Datum>) -> Vec<Datum> {
+        let Some(places) = &self.places else { return named };
+        for (value, at) in named.into_iter().zip(places) {
+            row[*at] = value;
+        }
+        row
+    }
+
+    /// A new visible row with these values of the named table's columns.
+    pub fn placed(&self, named: Vec<Datum>) -> Vec<Datum> {
+        match self.places {
+            Some(_) => self.changed(vec![Datum::Null; self.target.visible.len()], named),
+            None => named,
+        }
+    }
+
+    /// The named table's columns of a visible row.
+    pub fn shown(&self, row: Vec<Datum>) -> Vec<Datum> {
+        match &self.places {
+            Some(places) => places.iter().map(|at| row[*at].clone()).collect(),
+            None => row,
+        }
+    }
+
+    /// ON CONFLICT of the named table, said of this partition's keys and columns.
+    pub fn conflict(&self, named: &TargetTable, on_conflict: &OnConflict) -> Result<OnConflict, Report> {
+        let Some(places) = &self.places else { return Ok(on_conflict.clone()) };
+        let in_order = places.iter().enumerate().all(|(at, place)| at == *place) && places.len() == self.target.visible.len();
+        if !in_order && matches!(on_conflict.action, ConflictAction::Update { .. }) {
+            return Err(Report::unsupported("ON CONFLICT DO UPDATE where a partition has its columns in another order"));
+        }
+        let arbiter = on_conflict.arbiter.map(|arbiter| {
+            let names = |target: &TargetTable, unique: &UniqueConstraint| -> Vec<String> {
+                unique.columns.iter().filter_map(|attnum| target.table.column(*attnum)).map(|column| column.name.clone()).collect()
+            };
+            let oid = |unique: &UniqueConstraint| match unique.enforced_by {
+                Enforcement::TableKey => unique.oid,
+                Enforcement::Index(index) => index,
+            };
+            let wanted = named.table.uniques.iter().find(|unique| oid(unique) == arbiter).map(|unique| names(named, unique));
+            let own = self.target.table.uniques.iter().find(|unique| Some(names(&self.target, unique)) == wanted);
+            own.map(oid).ok_or_else(|| Report::unsupported("ON CONFLICT on a unique index of a partitioned table that is no constraint"))
+        });
+        Ok(OnConflict { arbiter: arbiter.transpose()?, action: on_conflict.action.clone() })
+    }
+
+    /// The places here of visible columns of the named table.
+    pub fn places_of(&self, named: &[usize]) -> Vec<usize> {
+        match &self.places {
+            Some(places) => named.iter().filter_map(|at| places.get(*at).copied()).collect(),
+            None => named.to_vec(),
+        }
+    }
+}
+
+/// A condition over columns `t.<i>` that have other places.
+fn moved(check: &ViewCheck, places: &[usize]) -> Result<ViewCheck, Report> {
+    let condition = check.condition.clone().transform(|part| {
+        let Expr::Column(column) = &part else { return Ok(Transformed::no(part)) };
+        let place = column.name.parse().ok().and_then(|at: usize| places.get(at));
+        let moved = place.map(|place| Expr::Column(Column::new(column.relation.clone(), place.to_string())));
+        Ok(moved.map_or_else(|| Transformed::no(part.clone()), Transformed::yes))
+    });
+    let condition = condition.map_err(|e| query::errors::report(&e))?.data;
+    Ok(ViewCheck { view: check.view.clone(), condition })
+}

@@ -1,0 +1,203 @@
+//! The rows that a statement writes, sorted by the worker and partition that own them.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use catalog::objects::PartitionMap;
+use common::datum::Datum;
+use common::error::Report;
+use common::ids::{Oid, PartitionId, RelationId, WorkerId};
+use partition::bounds::Bounds;
+use query::memory::Reservation;
+use rpc::worker_api::{PartitionRef, PartitionWrites, Precondition, RowWrite};
+
+/// Where a relation's rows go.
+#[derive(Clone, Copy)]
+pub struct Destination<'a> {
+    pub relation: RelationId,
+    pub map: &'a PartitionMap,
+    pub bounds: &'a Bounds,
+    /// What a duplicate is worded with.
+    pub constraint: Option<Oid>,
+}
+
+impl<'a> Destination<'a> {
+    /// The owner of a key.
+    pub fn route(&self, key: &[u8]) -> (WorkerId, PartitionRef) {
+        let partition = &self.map.partitions[self.bounds.route(key)];
+        (partition.worker, PartitionRef { id: partition.id, epoch: partition.epoch, group: partition.group })
+    }
+}
+
+/// Writes by worker, and within a worker by relation and partition.
+#[derive(Debug, Default)]
+pub struct WriteSet {
+    by_worker: BTreeMap<WorkerId, BTreeMap<(RelationId, PartitionId), PartitionWrites>>,
+    bytes: usize,
+    rows: usize,
+    /// What foreign keys must know of the rows.
+    events: Vec<RowEvent>,
+    /// Of a set that has grown large: see [`Self::reserve`].
+    memory: Option<Reservation>,
+}
+
+impl WriteSet {
+    /// Adds one row's change.
+    pub fn add(&mut self, to: Destination<'_>, key: Bytes, row: Option<Bytes>, precondition: Precondition) {
+        let (worker, partition) = to.route(&key);
+        let write = RowWrite { key, row, precondition };
+        self.bytes += bytes_of(&write);
+        self.rows += 1;
+        self.by_worker
+            .entry(worker)
+            .or_default()
+            .entry((to.relation, partition.id))
+            .or_insert_with(|| PartitionWrites { relation: to.relation, partition, writes: Vec::new(), constraint: to.constraint })
+            .writes
+            .push(write);
+    }
+
+    /// Notes a row that foreign keys must know of.
+    pub fn add_event(&mut self, event: RowEvent) {
+        self.events.push(event);
+    }
+
+    /// The rows that foreign keys must know of; they are not given again.
+    pub fn take_events(&mut self) -> Vec<RowEvent> {
+        std::mem::take(&mut self.events)
+    }
+
+    /// Memory that it takes, roughly.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Reserves the memory that it takes now, for a set that cannot be sent as it grows.
+    pub fn reserve(&mut self) -> Result<(), Report> {
+        if self.bytes < UNRESERVED_BYTES_MAX {
+            return Ok(());
+        }
+        self.memory.get_or_insert_with(|| Reservation::new("the rows to write")).resize(self.bytes)
+    }
+
+    /// Takes out the first writes of a set that is too large for one request; `None`: what is left fits. The events go with the last writes.
+    pub fn take_piece(&mut self) -> Option<Self> {
+        if self.bytes <= REQUEST_BYTES_MAX {
+            return None;
+        }
+        let mut piece = Self::default();
+        for (worker, parts) in &mut self.by_worker {
+            for (id, part) in parts.iter_mut() {
+                let mut count = 0;
+                while count < part.writes.len() && piece.bytes < REQUEST_BYTES_MAX {
+                    piece.bytes += bytes_of(&part.writes[count]);
+                    count += 1;
+                }
+                if count > 0 {
+                    let writes = part.writes.drain(..count).collect();
+                    piece.by_worker.entry(*worker).or_default().insert(*id, PartitionWrites { writes, ..*part });
+                    piece.rows += count;
+                }
+            }
+            parts.retain(|_, part| !part.writes.is_empty());
+        }
+        self.by_worker.retain(|_, parts| !parts.is_empty());
+        self.bytes -= piece.bytes;
+        self.rows -= piece.rows;
+        if self.is_empty() {
+            piece.events = self.take_events();
+        }
+        Some(piece)
+    }
+
+    /// Changes of rows, index entries included.
+    pub fn len(&self) -> usize {
+        self.rows
+    }
+
+    /// Whether there is nothing to write.
+    pub fn is_empty(&self) -> bool {
+        self.rows == 0
+    }
+
+    /// The workers that own the rows.
+    pub fn workers(&self) -> impl Iterator<Item = WorkerId> + '_ {
+        self.by_worker.keys().copied()
+    }
+
+    /// Takes everything out, as requests carry it: many rows in the order of their keys, so that the worker finds each place near the last.
+    pub fn take(&mut self) -> Vec<(WorkerId, Vec<PartitionWrites>)> {
+        self.bytes = 0;
+        self.rows = 0;
+        self.memory = None;
+        let in_order = |mut part: PartitionWrites| {
+            if part.writes.len() >= SORTED_FROM {
+                part.writes.sort_by(|a, b| a.key.cmp(&b.key));
+            }
+            part
+        };
+        let by_worker = std::mem::take(&mut self.by_worker).into_iter();
+        by_worker.map(|(worker, parts)| (worker, parts.into_values().map(in_order).collect())).collect()
+    }
+}
+
+/// Fewer rows than this are sent as they came.
+const SORTED_FROM: usize = 64;
+/// What a write takes beside its key and row.
+const PER_WRITE_BYTES: usize = 96;
+/// A smaller set is not worth a reservation.
+const UNRESERVED_BYTES_MAX: usize = 256 << 10;
+/// What one request carries, but for its last row: well below the largest message between nodes, and the largest frame of the log.
+const REQUEST_BYTES_MAX: usize = 32 << 20;
+
+fn bytes_of(write: &RowWrite) -> usize {
+    write.key.len() + write.row.as_ref().map_or(0, Bytes::len) + PER_WRITE_BYTES
+}
+
+/// A write that a worker refused, found again in the request that was sent.
+#[derive(Clone, Debug)]
+pub struct Refusal {
+    pub relation: RelationId,
+    pub key: Bytes,
+    /// The row that was to be written, if one was.
+    pub row: Option<Bytes>,
+    pub kind: RefusalKind,
+}
+
+/// Why a write was refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RefusalKind {
+    /// A row with that key, or in that unique index, exists.
+    Duplicate { constraint: Option<Oid>, existing: Bytes },
+    /// The row changed since it was read.
+    Changed,
+}
+
+impl Refusal {
+    /// Names the refused write of a request.
+    pub fn find(request: &[PartitionWrites], outcome: &rpc::worker_api::WriteOutcome) -> Result<Option<Self>, Report> {
+        use rpc::worker_api::WriteOutcome;
+        let (at, kind) = match outcome {
+            WriteOutcome::Done => return Ok(None),
+            WriteOutcome::Duplicate { at, constraint, existing } => {
+                (*at, RefusalKind::Duplicate { constraint: *constraint, existing: existing.clone() })
+            }
+            WriteOutcome::Changed { at } => (*at, RefusalKind::Changed),
+        };
+        let found = request.get(at.0 as usize).and_then(|p| Some((p.relation, p.writes.get(at.1 as usize)?)));
+        let (relation, write) = found.ok_or_else(|| Report::internal("a worker refused a write that was not sent"))?;
+        Ok(Some(Self { relation, key: write.key.clone(), row: write.row.clone(), kind }))
+    }
+}
+
+/// A row that a statement wrote.
+#[derive(Clone, Debug)]
+pub struct RowEvent {
+    pub table: Oid,
+    /// Its key in the table, as it is now.
+    pub key: Bytes,
+    /// The stored row before; `None` for a new one.
+    pub old: Option<Vec<Datum>>,
+    /// The stored row after; `None` for a deleted one.
+    pub new: Option<Vec<Datum>>,
+}

@@ -1,0 +1,175 @@
+//! From a bound statement to the crate that runs it.
+//!
+//! [`execute`] is what every statement goes through, whether a client or a function sends it: it binds the statement again if the schema has changed, opens a
+//! transaction where one is needed, and hands it to the executor. The executor runs queries and DML itself, and returns all others through [`StatementRunner`].
+
+use std::future::ready;
+use std::sync::Arc;
+
+use catalog::client::CatalogCache;
+use common::clock::Clock;
+use common::datum::Datum;
+use common::error::Report;
+use common::sqlstate::SqlState;
+use common::types::SqlType;
+use ddl::temporary;
+use executor::hosts::{Running, StatementRunner};
+use executor::prepared::Prepared;
+use executor::result::StatementResult;
+use executor::session::{SessionState, temporary_tables};
+use executor::{read_only, transaction_control};
+use pg_catalog::host::PgCatalog;
+use rpc::catalog_api::CatalogApi;
+use rpc::directory::WorkerDirectory;
+use sql::bound::{BoundStatement, OutputColumn};
+use sql::parse::ParsedStatement;
+use sql::routine_syntax::RoutineStatement;
+use txn::coordinator::{Coordinator, CoordinatorOptions};
+
+use crate::statement_cache::StatementCache;
+use crate::utility;
+
+/// A coordinator with the statements that its sessions have bound.
+pub struct Dispatcher {
+    pub coordinator: Arc<Coordinator>,
+    pub statements: StatementCache,
+}
+
+impl Dispatcher {
+    /// A coordinator over a catalog and the workers that it knows.
+    pub fn new(
+        options: CoordinatorOptions,
+        catalog: Arc<dyn CatalogApi>,
+        cache: Arc<CatalogCache>,
+        directory: Arc<dyn WorkerDirectory>,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Arc<Self>, Report> {
+        let coordinator = Coordinator::new(options, catalog, cache, directory, clock, &PgCatalog)?;
+        Ok(Arc::new(Self { coordinator, statements: StatementCache::default() }))
+    }
+}
+
+impl StatementRunner for Dispatcher {
+    fn parse(&self, text: &str) -> Result<Arc<[ParsedStatement]>, Report> {
+        self.statements.get_or_parse(text)
+    }
+
+    fn prepare(
+        &self,
+        session: &SessionState,
+        statement: &ParsedStatement,
+        declared: Vec<Option<SqlType>>,
+    ) -> Result<Arc<Prepared>, Report> {
+        self.statements.get_or_bind(session, statement, declared)
+    }
+
+    fn execute<'a>(
+        &self,
+        session: &'a mut SessionState,
+        prepared: &'a Arc<Prepared>,
+        parameters: Vec<Datum>,
+    ) -> Running<'a, StatementResult> {
+        Box::pin(execute(session, prepared, parameters))
+    }
+
+    fn execute_utility<'a>(
+        &self,
+        session: &'a mut SessionState,
+        prepared: &'a Arc<Prepared>,
+        statement: &'a BoundStatement,
+        parameters: &'a [Datum],
+    ) -> Running<'a, StatementResult> {
+        match statement {
+            BoundStatement::Maintenance(_) => Box::pin(ddl::maintenance::execute(session, &prepared.statement)),
+            BoundStatement::Object(object) => Box::pin(ddl::execute_object(session, &prepared.statement, object)),
+            BoundStatement::Database(database) => Box::pin(ddl::databases::execute(session, database)),
+            BoundStatement::Routine(routine) => match &**routine {
+                RoutineStatement::Do { language, body } => Box::pin(routines::inline::execute(session, prepared, language, body)),
+                RoutineStatement::Call(_) => Box::pin(ready(Err(Report::internal("CALL is bound as a statement of its own")))),
+                definition => Box::pin(ddl::routines::execute(session, prepared, definition)),
+            },
+            BoundStatement::Call(call) => {
+                let host = Arc::clone(&session.hosts.routines);
+                Box::pin(async move { host.call_procedure(session, prepared, call, parameters).await })
+            }
+            BoundStatement::TwoPhase(two_phase) => Box::pin(transaction_control::execute_two_phase(session, two_phase)),
+            BoundStatement::Utility(tree) => Box::pin(utility::execute(session, prepared, tree)),
+            _ => Box::pin(ready(Err(Report::internal("a query or DML statement was dispatched as a utility statement")))),
+        }
+    }
+
+    fn after_commit<'a>(&self, session: &'a mut SessionState) -> Running<'a, ()> {
+        Box::pin(temporary::after_commit(session))
+    }
+}
+
+/// Runs a bound statement with its parameters' values.
+pub(crate) async fn execute(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    parameters: Vec<Datum>,
+) -> Result<StatementResult, Report> {
+    session.take_over_settings();
+    session.refuse_in_failed_block(&prepared.statement)?;
+    // A TRUNCATE that was cut off leaves it set.
+    session.statement.ignores_row_events = false;
+    let current = refreshed(session, prepared)?;
+    if session.temporary_schema.is_some()
+        && let Some(written) = current.bound.statement.written_tables()
+    {
+        temporary_tables::note_work(session, written.as_deref());
+    }
+    let kind = transaction_control::StatementKind::of(&current.bound.statement);
+    // A statement by itself that keeps a snapshot, or whose reads are validated, is a block of one statement.
+    // So is one whose functions run statements of their own.
+    let keeps_together = current.bound.calls_routines || session.settings.default_modes().isolation.keeps_snapshot();
+    let is_alone = kind.queries() && keeps_together && session.open_block(true);
+    let result = match read_only::check(session, &current.bound) {
+        Ok(()) => run(session, &current, parameters, kind).await,
+        Err(refused) => Err(refused),
+    };
+    match result {
+        Ok(result) if is_alone && !result.goes_on() => {
+            transaction_control::end_implicit(session, true).await?;
+            Ok(result)
+        }
+        Ok(result) => {
+            if session.temporary_work && !session.transaction.is_open() {
+                Box::pin(temporary::after_commit(session)).await?;
+            }
+            Ok(result)
+        }
+        Err(error) => {
+            session.statement_failed();
+            Err(error)
+        }
+    }
+}
+
+async fn run(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    parameters: Vec<Datum>,
+    kind: transaction_control::StatementKind,
+) -> Result<StatementResult, Report> {
+    if kind.queries() {
+        let coordinator = Arc::clone(&session.coordinator);
+        session.transaction.begin_query(&coordinator).await?;
+    }
+    executor::execute::execute(session, prepared, parameters).await
+}
+
+/// The statement as the newest catalog version understands it: bound again when the schema has changed since.
+fn refreshed(session: &SessionState, prepared: &Arc<Prepared>) -> Result<Arc<Prepared>, Report> {
+    if prepared.is_current(session) {
+        return Ok(Arc::clone(prepared));
+    }
+    let declared = session.current_types(&prepared.bound.parameters).into_iter().map(Some).collect();
+    let fresh = session.prepare(&prepared.statement, declared)?;
+    // Where a column comes from may change.
+    let told = |column: &OutputColumn| OutputColumn { origin: None, ..column.clone() };
+    if !fresh.columns().iter().map(told).eq(prepared.columns().iter().map(told)) {
+        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cached plan must not change result type"));
+    }
+    Ok(fresh)
+}

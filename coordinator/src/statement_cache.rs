@@ -1,0 +1,263 @@
+//! The statements that a coordinator has bound lately, by text.
+//!
+//! Clients that send the same text again and again, in the simple protocol too, pay for parsing and binding once. The key holds what binding depends
+//! on besides the text and the catalog: the database, the role, the search path, declared parameter types, and the settings that constants are read
+//! with. An entry holds no catalog state. When it is first asked for after a change of the catalog, its [`Dependencies`] tell whether it still holds.
+
+use std::borrow::Borrow;
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use catalog::dependencies::Dependencies;
+use catalog::state::CatalogState;
+use common::composites::relation_of_row_type;
+use common::datum::Datum;
+use common::error::Report;
+use common::ids::Oid;
+use common::types::{Scalar, SqlType};
+use common::user_types::{Lookup, LookupLog};
+use executor::prepared::{Binding, Prepared};
+use executor::session::SessionState;
+use parking_lot::Mutex;
+use schema::schema_view::SchemaView;
+use schema::target_table::check_parameters;
+use sql::bound::BoundStatement;
+use sql::literals::{self, Literal};
+use sql::parse::{ParsedStatement, Syntax, parse_statements};
+use sqlparser::ast::Statement;
+use types::text_input;
+
+/// Statements that are kept of each kind.
+const CACHED_MAX: usize = 4_096;
+/// A text longer than this is not kept.
+const TEXT_BYTES_MAX: usize = 16 << 10;
+
+/// The statements that a coordinator has bound lately.
+#[derive(Default)]
+pub struct StatementCache(Mutex<Entries>);
+
+#[derive(Default)]
+struct Entries {
+    parsed: Generations<Arc<str>, Arc<[ParsedStatement]>>,
+    by_key: Generations<CacheKey, Arc<Cached<Arc<Binding>>>>,
+    /// Statements without their literals ([`sql::literals`]); `None`: the literals are needed.
+    lifted: Generations<CacheKey, Arc<Cached<Option<Arc<Binding>>>>>,
+}
+
+#[derive(PartialEq, Eq, Hash)]
+struct CacheKey {
+    text: Arc<str>,
+    database: Oid,
+    settings: Arc<str>,
+    temporary_schema: Option<Arc<str>>,
+    declared: Vec<Option<SqlType>>,
+}
+
+impl CacheKey {
+    fn new(session: &SessionState, view: &SchemaView, text: Arc<str>, declared: Vec<Option<SqlType>>) -> Self {
+        Self {
+            text,
+            database: view.state().own_database(),
+            settings: Arc::clone(session.settings.binding_key()),
+            temporary_schema: session.temporary_schema.clone(),
+            declared,
+        }
+    }
+
+    /// A log for binding under this key. Versions of a row type are equal as keys, so a declared one counts as looked up.
+    fn log(&self) -> Arc<LookupLog> {
+        let log = LookupLog::default();
+        self.declared.iter().flatten().filter_map(|ty| relation_of_row_type(ty.oid())).for_each(|oid| log.add(Lookup::Relation(oid)));
+        Arc::new(log)
+    }
+}
+
+/// The outcome of binding, with what it depends on.
+struct Cached<T> {
+    outcome: T,
+    dependencies: Dependencies,
+    /// The stamp of the last state in which it was found to hold.
+    checked: AtomicU64,
+}
+
+impl<T> Cached<T> {
+    /// `None` when the catalog has changed while the statement was bound: parts of the outcome may then be of either state.
+    fn new(session: &SessionState, view: &SchemaView, log: &LookupLog, binding: Option<&Binding>, outcome: T) -> Option<Arc<Self>> {
+        let state = view.state();
+        let writes = binding.is_none_or(|binding| !matches!(binding.bound.statement, BoundStatement::Query { .. }));
+        let dependencies = Dependencies::new(state, log.close(), writes);
+        (session.state().stamp() == state.stamp()).then(|| Arc::new(Self { outcome, dependencies, checked: AtomicU64::new(state.stamp()) }))
+    }
+
+    fn holds_in(&self, state: &CatalogState) -> bool {
+        if self.checked.load(Ordering::Relaxed) == state.stamp() {
+            return true;
+        }
+        let holds = self.dependencies.hold_in(state);
+        if holds {
+            self.checked.store(state.stamp(), Ordering::Relaxed);
+        }
+        holds
+    }
+}
+
+/// A bounded map that forgets what was not asked for lately: what is found in the old half moves to the young one, and when that is full it becomes
+/// the old one.
+struct Generations<K, V> {
+    young: HashMap<K, V>,
+    old: HashMap<K, V>,
+}
+
+impl<K, V> Default for Generations<K, V> {
+    fn default() -> Self {
+        Self { young: HashMap::new(), old: HashMap::new() }
+    }
+}
+
+impl<K: Eq + Hash, V: Clone> Generations<K, V> {
+    fn get<Q: Eq + Hash + ?Sized>(&mut self, key: &Q) -> Option<V>
+    where
+        K: Borrow<Q>,
+    {
+        if let Some(found) = self.young.get(key) {
+            return Some(found.clone());
+        }
+        let (key, value) = self.old.remove_entry(key)?;
+        self.insert(key, value.clone());
+        Some(value)
+    }
+
+    fn insert(&mut self, key: K, value: V) {
+        if self.young.len() >= CACHED_MAX / 2 {
+            self.old = std::mem::take(&mut self.young);
+        }
+        self.young.insert(key, value);
+    }
+}
+
+impl StatementCache {
+    /// The statements of a text: from the cache where it is.
+    pub fn get_or_parse(&self, text: &str) -> Result<Arc<[ParsedStatement]>, Report> {
+        if text.len() > TEXT_BYTES_MAX {
+            return Ok(parse_statements(text)?.into());
+        }
+        if let Some(found) = self.0.lock().parsed.get(text) {
+            return Ok(found);
+        }
+        let parsed: Arc<[ParsedStatement]> = parse_statements(text)?.into();
+        if !parsed.iter().any(is_definition) {
+            self.0.lock().parsed.insert(text.into(), Arc::clone(&parsed));
+        }
+        Ok(parsed)
+    }
+
+    /// The statement, bound for this session: from the cache where it is.
+    pub fn get_or_bind(
+        &self,
+        session: &SessionState,
+        statement: &ParsedStatement,
+        declared: Vec<Option<SqlType>>,
+    ) -> Result<Arc<Prepared>, Report> {
+        let text = statement.text();
+        // What a program's variables are is not in the key.
+        if text.len() > TEXT_BYTES_MAX || statement.names.is_some() || is_definition(statement) {
+            return Ok(Arc::new(Prepared::bind(session, statement, declared)?));
+        }
+        let view = session.view();
+        let key = CacheKey::new(session, &view, statement.shared_text(), declared);
+        let found = self.0.lock().by_key.get(&key);
+        if let Some(found) = found.filter(|found| found.holds_in(view.state())) {
+            return Ok(Arc::new(Prepared::new(view, Arc::clone(&found.outcome))));
+        }
+        tracing::debug!(version = %view.state().version(), "statement cache miss");
+        let log = key.log();
+        let binding = Arc::new(Binding::new(session, &view, statement, key.declared.clone(), Some(&log))?);
+        if let Some(cached) = Cached::new(session, &view, &log, Some(&binding), Arc::clone(&binding)).filter(|_| !names_a_moment(text)) {
+            self.0.lock().by_key.insert(key, cached);
+        }
+        Ok(Arc::new(Prepared::new(view, binding)))
+    }
+
+    /// The statement that a text is without its literals, with their values: from the cache where it is. `None` when the text must be taken as it
+    /// is, be it only to say what is wrong with it.
+    pub fn get_or_parameterise(&self, session: &SessionState, text: &str) -> Option<(Arc<Prepared>, Vec<Datum>)> {
+        let lifted = literals::lift(text)?;
+        let declared = lifted.literals.iter().map(|literal| match literal {
+            Literal::Int4(_) => Some(Scalar::Int4.into()),
+            Literal::Int8(_) => Some(Scalar::Int8.into()),
+            Literal::Unknown(_) => None,
+        });
+        let view = session.view();
+        let key = CacheKey::new(session, &view, lifted.template.as_str().into(), declared.collect());
+        let known = self.0.lock().lifted.get(&key);
+        let binding = match known.filter(|known| known.holds_in(view.state())) {
+            Some(known) => known.outcome.clone(),
+            None => {
+                tracing::debug!(version = %view.state().version(), "statement cache miss");
+                let log = key.log();
+                let binding = bind_lifted(session, &view, &key, &log);
+                if let Some(cached) = Cached::new(session, &view, &log, binding.as_deref(), binding.clone()) {
+                    self.0.lock().lifted.insert(key, cached);
+                }
+                binding
+            }
+        }?;
+        let prepared = Arc::new(Prepared::new(view, binding));
+        let values = lifted.literals.into_iter().zip(&prepared.bound.parameters).map(|(literal, ty)| match literal {
+            Literal::Int4(value) => Some(Datum::Int4(value)),
+            Literal::Int8(value) => Some(Datum::Int8(value)),
+            Literal::Unknown(text) => text_input::parse(&text, *ty, &session.input_format()).ok(),
+        });
+        let values = values.collect::<Option<Vec<_>>>()?;
+        check_parameters(&prepared.bound.parameters, &values, || session.expression_settings()).ok()?;
+        Some((prepared, values))
+    }
+}
+
+/// Binds a text without literals; `None` unless it is a read or change by key.
+fn bind_lifted(session: &SessionState, view: &Arc<SchemaView>, key: &CacheKey, log: &Arc<LookupLog>) -> Option<Arc<Binding>> {
+    let parsed = parse_statements(&key.text).ok()?;
+    let [statement] = parsed.as_slice() else { return None };
+    let binding = Binding::new(session, view, statement, key.declared.clone(), Some(log)).ok()?;
+    // A literal is read by the fields of its interval, as '1' for `interval year`; a parameter is not.
+    let serves = binding.point.is_some()
+        && binding.bound.parameters.iter().all(|ty| ty.scalar != Scalar::Interval)
+        && binding.denied.is_none()
+        && statement.notices.is_empty()
+        && binding.bound.parameters.len() == key.declared.len();
+    serves.then(|| Arc::new(binding))
+}
+
+/// Whether it is DDL, which is seldom sent twice and has large syntax trees: it would only push other statements out.
+fn is_definition(statement: &ParsedStatement) -> bool {
+    match &statement.syntax {
+        Syntax::Statement(tree) => matches!(
+            **tree,
+            Statement::CreateTable(_)
+                | Statement::CreateIndex(_)
+                | Statement::CreateView(_)
+                | Statement::CreateSchema { .. }
+                | Statement::CreateType { .. }
+                | Statement::AlterType(_)
+                | Statement::Comment { .. }
+                | Statement::Drop { .. }
+        ),
+        other => matches!(other, Syntax::Object(_) | Syntax::Database(_) | Syntax::Routine(_)),
+    }
+}
+
+/// Whether a text may hold a constant such as `'now'`, which is another one each time that the statement is bound.
+fn names_a_moment(text: &str) -> bool {
+    const MOMENTS: [&str; 4] = ["now", "today", "tomorrow", "yesterday"];
+    let text = text.to_ascii_lowercase();
+    let is_part = |c: char| c.is_alphanumeric() || c == '_';
+    MOMENTS.iter().any(|moment| {
+        text.match_indices(moment).any(|(at, _)| {
+            let behind = &text[at + moment.len()..];
+            // `now()` is a function.
+            !text[..at].ends_with(is_part) && !behind.starts_with(is_part) && !behind.trim_start().starts_with('(')
+        })
+    })
+}

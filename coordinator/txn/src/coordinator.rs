@@ -1,0 +1,370 @@
+//! What all sessions of a coordinator share.
+
+use std::collections::{HashMap, HashSet};
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
+
+use arc_swap::ArcSwap;
+use async_trait::async_trait;
+use catalog::client::CatalogCache;
+use catalog::state::CatalogState;
+use common::clock::Clock;
+use common::error::Report;
+use common::ids::{CatalogVersion, Oid, Timestamp, TransactionId, WorkerId};
+use common::sqlstate::SqlState;
+use parking_lot::Mutex;
+use query::planner::Planner;
+use rpc::catalog_api::CatalogApi;
+use rpc::coordinator_api::{ActivityState, CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock, SessionTls};
+use rpc::directory::{CoordinatorDirectory, WorkerDirectory};
+use rpc::worker_api::{Answer, StorageTask, WorkerApi};
+use schema::schema_view::SystemCatalog;
+use tokio_util::sync::CancellationToken;
+
+use crate::advisory_locks::AdvisorySessions;
+use crate::databases::{OpenDatabase, OpenDatabases};
+use crate::keep_alive::LiveTransactions;
+use crate::notifications::Notifications;
+use crate::pending_notifications::Listening;
+use crate::sequences::Sequences;
+use crate::snapshots::{Snapshot, Snapshots};
+
+/// How a coordinator runs.
+#[derive(Clone, Debug)]
+pub struct CoordinatorOptions {
+    /// A name for this node, unique in the cluster.
+    pub name: String,
+    /// Where other coordinators reach it; empty for one that shares the catalog's process.
+    pub address: String,
+    /// Connections at once; one more is refused with 53300.
+    pub connections_max: usize,
+}
+
+impl Default for CoordinatorOptions {
+    fn default() -> Self {
+        Self { name: "coordinator".to_owned(), address: String::new(), connections_max: 2_000 }
+    }
+}
+
+/// A connected client, for cancel requests and pg_stat_activity.
+#[derive(Debug)]
+pub struct ConnectedSession {
+    pub pid: i32,
+    pub secret: i32,
+    pub user: String,
+    pub database: String,
+    pub open_database: Arc<OpenDatabase>,
+    pub application_name: Mutex<String>,
+    pub client_address: String,
+    /// Where the client has reached this coordinator.
+    pub server_address: String,
+    /// Cancelled when the running statement shall end; replaced for each statement.
+    pub statement: Mutex<CancellationToken>,
+    /// Cancelled when the connection shall end.
+    pub connection: CancellationToken,
+    /// When the client came, in microseconds since 1970 UTC.
+    pub started_micros: i64,
+    pub activity: Mutex<Activity>,
+    /// Empty for a connection without TLS.
+    pub tls: OnceLock<SessionTls>,
+    /// Snapshots exported by the open transaction, with their identifiers.
+    pub exported_snapshots: Mutex<Vec<(String, Arc<Snapshot>)>>,
+}
+
+impl ConnectedSession {
+    /// The number of its database in the catalog.
+    pub fn database_oid(&self) -> Oid {
+        self.open_database.oid
+    }
+
+    /// As it is told to others.
+    fn info(&self) -> SessionInfo {
+        let activity = self.activity.lock().clone();
+        SessionInfo {
+            pid: self.pid,
+            user: self.user.clone(),
+            database: self.database.clone(),
+            application_name: self.application_name.lock().clone(),
+            client_address: self.client_address.clone(),
+            started_micros: self.started_micros,
+            state: activity.state,
+            query: activity.query.to_string(),
+            transaction_micros: activity.transaction_micros,
+            query_micros: activity.query_micros,
+            state_micros: activity.state_micros,
+            tls: self.tls.get().cloned(),
+            exported_snapshots: self.exported_snapshots.lock().iter().map(|(name, _)| name.clone()).collect(),
+        }
+    }
+}
+
+/// What a session does, and since when (microseconds since 1970 UTC).
+#[derive(Clone, Debug)]
+pub struct Activity {
+    pub state: ActivityState,
+    /// The text of the statement that runs, or of the last one.
+    pub query: Arc<str>,
+    pub transaction_micros: Option<i64>,
+    pub query_micros: Option<i64>,
+    pub state_micros: i64,
+}
+
+impl Activity {
+    /// A statement begins.
+    pub fn begin(&mut self, query: Arc<str>, transaction_micros: Option<i64>, now: i64) {
+        let state = ActivityState::Active;
+        *self = Self { state, query, transaction_micros: transaction_micros.or(Some(now)), query_micros: Some(now), state_micros: now };
+    }
+
+    /// Statements have ended.
+    pub fn rest(&mut self, state: ActivityState, transaction_micros: Option<i64>, now: i64) {
+        (self.state, self.transaction_micros, self.state_micros) = (state, transaction_micros, now);
+    }
+}
+
+/// A coordinator.
+pub struct Coordinator {
+    pub options: CoordinatorOptions,
+    pub catalog: Arc<dyn CatalogApi>,
+    pub cache: Arc<CatalogCache>,
+    pub directory: Arc<dyn WorkerDirectory>,
+    pub clock: Arc<dyn Clock>,
+    pub system_catalog: &'static dyn SystemCatalog,
+    pub transactions: LiveTransactions,
+    pub snapshots: Arc<Snapshots>,
+    pub planner: Planner,
+    pub sequences: Sequences,
+    /// When it began, in microseconds since 1970 UTC.
+    pub started_micros: i64,
+    /// The transactions of this coordinator that have changed the schema and are not ended.
+    pub schema_changes: Mutex<HashSet<TransactionId>>,
+    public: ArcSwap<CatalogState>,
+    sessions: Mutex<HashMap<i32, Arc<ConnectedSession>>>,
+    /// Session numbers that are reserved for this coordinator.
+    pids: tokio::sync::Mutex<Range<u64>>,
+    /// The sessions that have, or ask for, advisory locks.
+    pub advisory_sessions: AdvisorySessions,
+    /// Connections to the others.
+    pub peers: CoordinatorDirectory,
+    pub databases: OpenDatabases,
+    pub notifications: Notifications,
+}
+
+impl Coordinator {
+    /// A coordinator over a catalog and the workers that it knows.
+    pub fn new(
+        options: CoordinatorOptions,
+        catalog: Arc<dyn CatalogApi>,
+        cache: Arc<CatalogCache>,
+        directory: Arc<dyn WorkerDirectory>,
+        clock: Arc<dyn Clock>,
+        system_catalog: &'static dyn SystemCatalog,
+    ) -> Result<Arc<Self>, Report> {
+        let public = cache.current().public();
+        let planner = Planner::new()?;
+        Ok(Arc::new(Self {
+            options,
+            started_micros: clock.unix_micros(),
+            catalog,
+            cache,
+            peers: directory.coordinators(),
+            directory,
+            clock,
+            system_catalog,
+            transactions: LiveTransactions::default(),
+            snapshots: Arc::default(),
+            planner,
+            sequences: Sequences::default(),
+            schema_changes: Mutex::default(),
+            public: ArcSwap::new(public),
+            sessions: Mutex::default(),
+            pids: tokio::sync::Mutex::new(0..0),
+            advisory_sessions: AdvisorySessions::default(),
+            databases: OpenDatabases::default(),
+            notifications: Notifications::default(),
+        }))
+    }
+
+    /// The newest catalog state that this coordinator knows, of all databases: what sessions see is [`OpenDatabase::view`].
+    pub fn state(&self) -> Arc<CatalogState> {
+        let current = self.cache.current();
+        let public = self.public.load_full();
+        if public.version() == current.version() {
+            return public;
+        }
+        let public = current.public_after(&public);
+        self.public.store(Arc::clone(&public));
+        public
+    }
+
+    /// A timestamp: a snapshot that sees every commit that was acknowledged before this call.
+    pub async fn timestamp(&self) -> Result<Timestamp, Report> {
+        self.catalog.timestamps(1).await
+    }
+
+    /// A worker by id.
+    pub fn worker(&self, id: WorkerId) -> Result<Arc<dyn WorkerApi>, Report> {
+        self.directory.worker(id)
+    }
+
+    /// Makes schema changes and waits until this coordinator sees them.
+    pub async fn propose(&self, base: CatalogVersion, changes: &[catalog::changes::Change]) -> Result<CatalogVersion, Report> {
+        let version = self.catalog.propose(base, catalog::changes::serialize(changes)).await?;
+        self.cache.wait_for(version, CATALOG_WAIT).await?;
+        Ok(version)
+    }
+
+    /// A number for a session that no other session of the cluster has.
+    pub async fn next_pid(&self) -> Result<i32, Report> {
+        let mut pids = self.pids.lock().await;
+        loop {
+            if let Some(id) = pids.next() {
+                let pid = i32::try_from(id & 0x7fff_ffff).unwrap_or_default();
+                // 0 stands for nobody, and after 2^31 sessions the numbers come round again.
+                if pid != 0 && !self.is_connected(pid) {
+                    return Ok(pid);
+                }
+            } else {
+                let first = self.catalog.allocate_session_numbers(PIDS_AT_ONCE).await?;
+                *pids = first..first + u64::from(PIDS_AT_ONCE);
+            }
+        }
+    }
+
+    /// Ends the waits for locks of a session whose statement is to end.
+    pub async fn cancel_waits(&self, session: i32) {
+        let state = self.state();
+        let calls = state.workers().filter_map(|worker| self.worker(worker.id).ok()).map(|api| async move {
+            if let Err(error) = api.cancel_waits(session).await {
+                tracing::debug!(%error, "a wait could not be ended");
+            }
+        });
+        futures::future::join_all(calls).await;
+    }
+
+    /// CHECKPOINT: every worker flushes its memtables.
+    pub async fn checkpoint_storage(&self) -> Result<(), Report> {
+        self.maintain(StorageTask::Checkpoint).await
+    }
+
+    /// VACUUM FULL: every worker returns the disk space of what was deleted until now.
+    pub async fn compact_storage(&self) -> Result<(), Report> {
+        self.maintain(StorageTask::Compact(self.timestamp().await?)).await
+    }
+
+    async fn maintain(&self, task: StorageTask) -> Result<(), Report> {
+        let state = self.state();
+        let live = state.workers().filter(|worker| worker.state == catalog::objects::WorkerState::Up);
+        let calls = live.map(|worker| async move { self.worker(worker.id)?.maintain(task).await });
+        futures::future::try_join_all(calls).await.map(drop)
+    }
+
+    /// Admits a client, unless there are too many, or its database takes none.
+    pub fn connect(
+        &self,
+        pid: i32,
+        user: String,
+        database: String,
+        application_name: String,
+        [client_address, server_address]: [String; 2],
+    ) -> Result<Arc<ConnectedSession>, Report> {
+        let now = self.clock.unix_micros();
+        let open_database = self.open_database(&database)?;
+        let mut sessions = self.sessions.lock();
+        if sessions.len() >= self.options.connections_max {
+            return Err(Report::new(SqlState::TOO_MANY_CONNECTIONS, "sorry, too many clients already"));
+        }
+        let session = Arc::new(ConnectedSession {
+            pid,
+            secret: rand::random(),
+            user,
+            database,
+            open_database,
+            application_name: Mutex::new(application_name),
+            client_address,
+            server_address,
+            statement: Mutex::new(CancellationToken::new()),
+            connection: CancellationToken::new(),
+            started_micros: now,
+            tls: OnceLock::new(),
+            exported_snapshots: Mutex::default(),
+            activity: Mutex::new(Activity {
+                state: ActivityState::Idle,
+                query: "".into(),
+                transaction_micros: None,
+                query_micros: None,
+                state_micros: now,
+            }),
+        });
+        sessions.insert(pid, Arc::clone(&session));
+        drop(sessions);
+        // See `crate::databases`: who drops the database may have looked before.
+        if let Err(refused) = self.open_database(&session.database) {
+            self.disconnect(pid);
+            return Err(refused);
+        }
+        Ok(session)
+    }
+
+    /// Forgets a client that is gone.
+    pub fn disconnect(&self, pid: i32) {
+        self.sessions.lock().remove(&pid);
+        self.notifications.settle(pid, &[Listening::ToNothing]);
+    }
+
+    fn session(&self, pid: i32) -> Option<Arc<ConnectedSession>> {
+        self.sessions.lock().get(&pid).cloned()
+    }
+
+    /// Whether the session with that number is one of this coordinator's.
+    pub fn is_connected(&self, pid: i32) -> bool {
+        self.sessions.lock().contains_key(&pid)
+    }
+
+    /// The connected clients.
+    pub fn connected(&self) -> Vec<Arc<ConnectedSession>> {
+        self.sessions.lock().values().cloned().collect()
+    }
+}
+
+#[async_trait]
+impl CoordinatorApi for Coordinator {
+    async fn sessions(&self) -> Answer<Vec<SessionInfo>> {
+        Ok(self.connected().iter().map(|session| session.info()).collect())
+    }
+
+    async fn sessions_at(&self, version: CatalogVersion) -> Answer<Vec<SessionInfo>> {
+        self.cache.wait_for(version, CATALOG_WAIT).await?;
+        self.sessions().await
+    }
+
+    async fn notify(&self, from: String, notified: Vec<Notified>) -> Answer<()> {
+        self.take_notified(&from, &notified)
+    }
+
+    async fn end_session(&self, pid: i32, end: SessionEnd) -> Answer<bool> {
+        let Some(session) = self.session(pid) else { return Ok(false) };
+        if end == SessionEnd::Connection {
+            session.connection.cancel();
+        }
+        session.statement.lock().cancel();
+        Ok(true)
+    }
+
+    async fn advisory_locks(&self) -> Answer<Vec<SessionLock>> {
+        Ok(self.advisory_sessions.collect())
+    }
+
+    async fn cancel(&self, pid: i32, secret: i32) -> Answer<()> {
+        if let Some(session) = self.session(pid).filter(|session| session.secret == secret) {
+            session.statement.lock().cancel();
+        }
+        Ok(())
+    }
+}
+
+/// Session numbers are reserved in runs of this length.
+const PIDS_AT_ONCE: u32 = 1_024;
+
+/// How long a node waits for a catalog version that it knows to exist.
+pub const CATALOG_WAIT: std::time::Duration = std::time::Duration::from_secs(10);

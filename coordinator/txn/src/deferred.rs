@@ -1,0 +1,146 @@
+//! Constraint checks and trigger firings that wait for the end of the transaction, and the modes that SET CONSTRAINTS gives them.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use catalog::objects::ReferentialAction;
+use catalog::triggers::ConstraintTiming;
+use common::datum::Datum;
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use schema::foreign_keys::CompiledKey;
+use schema::write_set::RowEvent;
+
+/// What a constraint demands because of one row.
+#[derive(Clone, Debug)]
+pub struct Task {
+    pub constraint: Oid,
+    /// The referencing table.
+    pub child: Oid,
+    /// Its place among the statement's: of several violations the first is told.
+    pub number: usize,
+    pub what: What,
+}
+
+/// See [`Task`].
+#[derive(Clone, Debug)]
+pub enum What {
+    /// The row at that key of the referencing table references these values.
+    Referencing { row: Bytes, values: Vec<Datum> },
+    /// These values are no longer those of a referenced row; with the new ones, when it is still there.
+    Gone { action: ReferentialAction, old: Vec<Datum>, new: Option<Vec<Datum>> },
+    /// A constraint's trigger runs for this row.
+    Fires(Box<RowEvent>),
+}
+
+/// Checks that a transaction may defer.
+const DEFERRED_MAX: usize = 5_000_000;
+
+/// What SET CONSTRAINTS has said in this transaction.
+#[derive(Clone, Debug, Default)]
+pub struct ConstraintModes {
+    all: Option<bool>,
+    by_constraint: HashMap<Oid, bool>,
+}
+
+impl ConstraintModes {
+    fn defers(&self, constraint: Oid, timing: ConstraintTiming) -> bool {
+        let said = self.by_constraint.get(&constraint).copied().or(self.all);
+        timing.is_deferrable && said.unwrap_or(timing.initially_deferred)
+    }
+
+    fn set(&mut self, constraints: Option<&[Oid]>, deferred: bool) {
+        match constraints {
+            None => *self = Self { all: Some(deferred), by_constraint: HashMap::new() },
+            Some(oids) => self.by_constraint.extend(oids.iter().map(|oid| (*oid, deferred))),
+        }
+    }
+}
+
+/// What a transaction block has deferred.
+#[derive(Debug, Default)]
+pub struct Deferred {
+    /// Shared with the savepoints, until one of them has others.
+    tasks: Arc<Vec<Task>>,
+    modes: ConstraintModes,
+}
+
+/// A place in it, to go back to.
+#[derive(Clone, Debug, Default)]
+pub struct DeferredMark {
+    tasks: Arc<Vec<Task>>,
+    modes: ConstraintModes,
+}
+
+impl Deferred {
+    /// Whether tasks of that constraint wait, if they can ([`Task::can_wait`]).
+    pub fn defers(&self, key: &CompiledKey) -> bool {
+        let key = &key.definition;
+        self.defers_trigger(key.oid, ConstraintTiming { is_deferrable: key.is_deferrable, initially_deferred: key.initially_deferred })
+    }
+
+    /// Whether a constraint's trigger waits.
+    pub fn defers_trigger(&self, trigger: Oid, timing: ConstraintTiming) -> bool {
+        self.modes.defers(trigger, timing)
+    }
+
+    /// Whether nothing waits.
+    pub fn is_empty(&self) -> bool {
+        self.tasks.is_empty()
+    }
+
+    /// Whether a row of a table has yet to be looked at.
+    pub fn is_about(&self, table: Oid) -> bool {
+        self.tasks.iter().any(|task| task.child == table && !matches!(task.what, What::Gone { .. }))
+    }
+
+    /// Keeps tasks.
+    pub fn add(&mut self, tasks: Vec<Task>) -> Result<(), Report> {
+        if tasks.is_empty() {
+            return Ok(());
+        }
+        Arc::make_mut(&mut self.tasks).extend(tasks);
+        if self.tasks.len() > DEFERRED_MAX {
+            return Err(Report::new(SqlState::OUT_OF_MEMORY, "out of memory")
+                .with_detail(format!("More than {DEFERRED_MAX} checks of foreign keys are deferred.")));
+        }
+        Ok(())
+    }
+
+    /// Takes the tasks of these constraints, or all, in their order.
+    pub fn take(&mut self, constraints: Option<&[Oid]>) -> Vec<Task> {
+        let tasks = Arc::unwrap_or_clone(std::mem::take(&mut self.tasks));
+        let Some(constraints) = constraints else { return tasks };
+        let (taken, left) = tasks.into_iter().partition(|task| constraints.contains(&task.constraint));
+        self.tasks = Arc::new(left);
+        taken
+    }
+
+    /// The place that was reached.
+    pub fn mark(&self) -> DeferredMark {
+        DeferredMark { tasks: Arc::clone(&self.tasks), modes: self.modes.clone() }
+    }
+
+    /// Forgets what came since, and has again what was taken since: what it was found to fulfil may be undone.
+    pub fn back_to(&mut self, mark: &DeferredMark) {
+        self.tasks = Arc::clone(&mark.tasks);
+        self.modes = mark.modes.clone();
+    }
+
+    /// SET CONSTRAINTS.
+    pub fn set_modes(&mut self, constraints: Option<&[Oid]>, deferred: bool) {
+        self.modes.set(constraints, deferred);
+    }
+}
+
+impl Task {
+    /// Whether it may wait at all.
+    pub fn can_wait(&self) -> bool {
+        match &self.what {
+            What::Referencing { .. } | What::Fires(_) => true,
+            What::Gone { action, .. } => *action == ReferentialAction::NoAction,
+        }
+    }
+}

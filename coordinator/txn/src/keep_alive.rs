@@ -1,0 +1,58 @@
+//! Heartbeats to the participants of open transactions; a participant that hears none aborts.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::ids::{TransactionId, WorkerId};
+use futures::future::join_all;
+use parking_lot::Mutex;
+
+use crate::coordinator::Coordinator;
+
+/// How often participants hear that their transaction lives.
+const KEEP_ALIVE: Duration = Duration::from_secs(1);
+
+/// The transactions that this coordinator runs, so that their participants are kept alive.
+#[derive(Debug, Default)]
+pub struct LiveTransactions(Mutex<HashMap<TransactionId, BTreeSet<WorkerId>>>);
+
+impl LiveTransactions {
+    pub(crate) fn touch(&self, id: TransactionId, workers: impl Iterator<Item = WorkerId>) {
+        self.0.lock().entry(id).or_default().extend(workers);
+    }
+
+    pub(crate) fn forget(&self, id: TransactionId) {
+        self.0.lock().remove(&id);
+    }
+
+    fn by_worker(&self) -> HashMap<WorkerId, Vec<TransactionId>> {
+        let mut out: HashMap<_, Vec<_>> = HashMap::new();
+        for (id, workers) in self.0.lock().iter() {
+            for worker in workers {
+                out.entry(*worker).or_default().push(*id);
+            }
+        }
+        out
+    }
+}
+
+/// Tells participants, until `stop`, that their transactions live.
+pub async fn keep_transactions_alive(coordinator: Arc<Coordinator>, stop: tokio_util::sync::CancellationToken) {
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => return,
+            () = tokio::time::sleep(KEEP_ALIVE) => {}
+        }
+        let calls = coordinator.transactions.by_worker().into_iter().map(|(worker, transactions)| {
+            let api = coordinator.worker(worker);
+            // One that does not answer keeps no other from hearing.
+            async move { tokio::time::timeout(KEEP_ALIVE, async { api?.keep_alive(transactions).await }).await }
+        });
+        for answer in join_all(calls).await {
+            if !matches!(answer, Ok(Ok(()))) {
+                tracing::debug!(?answer, "a participant could not be kept alive");
+            }
+        }
+    }
+}

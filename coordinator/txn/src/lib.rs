@@ -1,0 +1,19 @@
+//! WRITE ME
+
+pub mod advisory_locks;
+pub mod commit_phase;
+pub mod coordinator;
+pub mod databases;
+pub mod deferred;
+pub mod exported_snapshots;
+pub mod keep_alive;
+pub mod notification_outbox;
+pub mod notifications;
+pub mod peers;
+pub mod pending_notifications;
+pub mod schema_changes;
+pub mod sequences;
+pub mod snapshots;
+pub mod transaction;
+pub mod transaction_block;
+pub mod transaction_numbers;

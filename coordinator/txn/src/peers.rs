@@ -1,0 +1,70 @@
+//! The other coordinators of the cluster, as the catalog knows them: their sessions, and how to end one of these.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use rpc::coordinator_api::{CoordinatorApi, SessionEnd, SessionInfo};
+use rpc::grpc::CoordinatorClient;
+use rpc::worker_api::Answer;
+use tokio_util::sync::CancellationToken;
+
+use crate::coordinator::Coordinator;
+
+/// Between signs of life to the catalog, which waits for some of them.
+const ALIVE: Duration = Duration::from_secs(2);
+/// How long another coordinator may take to answer; a slower one is left out.
+const ANSWER_WAIT: Duration = Duration::from_secs(2);
+
+/// Tells the catalog that this coordinator is there, until `stop`.
+pub async fn tell_alive(coordinator: Arc<Coordinator>, stop: CancellationToken) {
+    loop {
+        let (name, address) = (coordinator.options.name.clone(), coordinator.options.address.clone());
+        match stop.run_until_cancelled(coordinator.catalog.coordinator_alive(name, address)).await {
+            None => return,
+            Some(Ok(())) => {}
+            Some(Err(error)) => tracing::debug!(%error, "the catalog does not hear this coordinator"),
+        }
+        if stop.run_until_cancelled(tokio::time::sleep(ALIVE)).await.is_none() {
+            return;
+        }
+    }
+}
+
+impl Coordinator {
+    /// The sessions of all coordinators that answer, by number.
+    pub async fn all_sessions(&self) -> Vec<SessionInfo> {
+        let others = self.ask_others(|other| async move { other.sessions().await }).await;
+        let mut sessions: Vec<SessionInfo> = others.into_iter().flatten().collect();
+        sessions.extend(self.sessions().await.unwrap_or_default());
+        sessions.sort_unstable_by_key(|session| session.pid);
+        sessions
+    }
+
+    /// Ends a session's statement, or the session, wherever it is; answers whether there is such a session.
+    pub async fn end_any_session(&self, pid: i32, end: SessionEnd) -> bool {
+        matches!(self.end_session(pid, end).await, Ok(true))
+            || self.ask_others(|other| async move { other.end_session(pid, end).await }).await.contains(&true)
+    }
+
+    /// A client's cancel request, which may come to any coordinator.
+    pub async fn cancel_any(&self, pid: i32, secret: i32) {
+        // Who is not found here may be elsewhere; the secret is checked where the session is.
+        if self.cancel(pid, secret).await.is_ok() && !self.connected().iter().any(|session| session.pid == pid) {
+            self.ask_others(|other| async move { other.cancel(pid, secret).await }).await;
+        }
+    }
+
+    async fn ask_others<T, F: Future<Output = Answer<T>>>(&self, ask: impl Fn(Arc<CoordinatorClient>) -> F) -> Vec<T> {
+        let calls = self.others().into_iter().map(|other| tokio::time::timeout(ANSWER_WAIT, ask(other)));
+        join_all(calls).await.into_iter().filter_map(|answer| answer.ok()?.ok()).collect()
+    }
+
+    /// Those that can be called.
+    pub fn others(&self) -> Vec<Arc<CoordinatorClient>> {
+        let state = self.cache.current();
+        let others = state.coordinators().filter(|other| other.name != self.options.name);
+        self.peers.clients(others.map(|other| (other.name.as_str(), other.address.as_str())))
+    }
+}

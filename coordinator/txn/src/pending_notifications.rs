@@ -1,0 +1,179 @@
+//! What a transaction notifies, and what it says of listening: nothing of it happens before the commit.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use parking_lot::Mutex;
+
+use crate::coordinator::Coordinator;
+
+/// A channel's name is shorter than this, in bytes.
+const CHANNEL_BYTES_MAX: usize = 64;
+/// A payload is shorter than this, in bytes.
+const PAYLOAD_BYTES_MAX: usize = 8_000;
+/// What one transaction may notify, in bytes of channels and payloads.
+const TRANSACTION_BYTES_MAX: usize = 32 << 20;
+
+/// LISTEN or UNLISTEN.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Listening {
+    To(String),
+    NoMore(String),
+    ToNothing,
+}
+
+/// The work that waits for a commit.
+#[derive(Debug, Default)]
+pub struct Work {
+    messages: Vec<(String, String)>,
+    /// The same, to find duplicates.
+    known: HashSet<(String, String)>,
+    bytes: usize,
+    listening: Vec<Listening>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    work: Work,
+    /// For each savepoint, how many messages and changes of listening came before it.
+    savepoints: Vec<(usize, usize)>,
+}
+
+/// A session's work of this kind.
+#[derive(Debug, Default)]
+pub struct Pending {
+    state: Mutex<State>,
+    /// Whether the session has ever listened: nobody else looks for messages.
+    has_listened: AtomicBool,
+}
+
+impl Pending {
+    /// NOTIFY. The same message twice in a transaction is one.
+    pub fn notify(&self, channel: &str, payload: &str) -> Result<(), Report> {
+        let invalid = |message: &str| Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        if channel.is_empty() {
+            return invalid("channel name cannot be empty");
+        }
+        if channel.len() >= CHANNEL_BYTES_MAX {
+            return invalid("channel name too long");
+        }
+        if payload.len() >= PAYLOAD_BYTES_MAX {
+            return invalid("payload string too long");
+        }
+        let work = &mut self.state.lock().work;
+        let message = (channel.to_owned(), payload.to_owned());
+        if work.known.contains(&message) {
+            return Ok(());
+        }
+        work.bytes += channel.len() + payload.len();
+        if work.bytes > TRANSACTION_BYTES_MAX {
+            return Err(Report::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many notifications in one transaction"));
+        }
+        work.known.insert(message.clone());
+        work.messages.push(message);
+        Ok(())
+    }
+
+    /// LISTEN and UNLISTEN.
+    pub fn listen(&self, listening: Listening) {
+        if matches!(listening, Listening::To(_)) {
+            self.has_listened.store(true, Ordering::Relaxed);
+        }
+        if self.has_listened() {
+            self.state.lock().work.listening.push(listening);
+        }
+    }
+
+    /// Whether messages may come for the session.
+    pub fn has_listened(&self) -> bool {
+        self.has_listened.load(Ordering::Relaxed)
+    }
+
+    /// Takes the work, if there is some.
+    pub fn take(&self) -> Option<Work> {
+        let mut state = self.state.lock();
+        state.savepoints.clear();
+        let work = &state.work;
+        if work.messages.is_empty() && work.listening.is_empty() {
+            return None;
+        }
+        Some(std::mem::take(&mut state.work))
+    }
+
+    /// SAVEPOINT.
+    pub fn set_savepoint(&self) {
+        let mut state = self.state.lock();
+        let place = (state.work.messages.len(), state.work.listening.len());
+        state.savepoints.push(place);
+    }
+
+    /// RELEASE: the savepoint and those behind it go.
+    pub fn release(&self, place: usize) {
+        self.state.lock().savepoints.truncate(place);
+    }
+
+    /// ROLLBACK TO: what came since goes.
+    pub fn roll_back_to(&self, place: usize) {
+        let mut state = self.state.lock();
+        state.savepoints.truncate(place + 1);
+        let Some((messages, listening)) = state.savepoints.last().copied() else { return };
+        let work = &mut state.work;
+        work.listening.truncate(listening);
+        for message in work.messages.split_off(messages) {
+            work.bytes -= message.0.len() + message.1.len();
+            work.known.remove(&message);
+        }
+    }
+}
+
+impl Work {
+    /// Before the commit: the session hears what is notified from now on, and there must be room.
+    pub fn prepare(&self, coordinator: &Coordinator, pid: i32, database: Oid) -> Result<(), Report> {
+        if !self.messages.is_empty() {
+            coordinator.notifications.check_room()?;
+        }
+        if self.listening.iter().any(|listening| matches!(listening, Listening::To(_))) {
+            coordinator.notifications.prepare(pid, database);
+        }
+        Ok(())
+    }
+
+    /// Behind it.
+    pub async fn settle(self, coordinator: &Arc<Coordinator>, pid: i32, database: Oid, is_committed: bool) {
+        let listening = if is_committed { self.listening.as_slice() } else { &[] };
+        if !self.listening.is_empty() {
+            coordinator.notifications.settle(pid, listening);
+        }
+        if is_committed && !self.messages.is_empty() {
+            coordinator.publish(database, pid, self.messages).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn duplicates_are_folded_and_savepoints_take_back() {
+        let pending = Pending::default();
+        let notify = |payload| pending.notify("a", payload).unwrap();
+        notify("1");
+        notify("1");
+        pending.set_savepoint();
+        notify("2");
+        pending.set_savepoint();
+        notify("3");
+        pending.roll_back_to(0);
+        notify("3");
+        notify("2");
+        let payloads: Vec<String> = pending.take().unwrap().messages.into_iter().map(|(_, payload)| payload).collect();
+        assert_eq!(payloads, ["1", "3", "2"]);
+        assert!(pending.take().is_none());
+        assert!(pending.notify(&"a".repeat(64), "").is_err() && pending.notify("a", &"a".repeat(8_000)).is_err());
+    }
+}

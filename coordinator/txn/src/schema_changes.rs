@@ -1,0 +1,505 @@
+//! Schema changes inside a transaction.
+//!
+//! They are kept in the session, which binds its statements against the catalog with them applied. Workers learn what they must know of new tables and
+//! indexes through the transaction's shadow ([`catalog::shadow`]). The end of the transaction publishes all of it in one step, together with the rows, or
+//! discards it.
+//!
+//! Who changes a table has it locked ([`ddl`]); others that write it, or change it too, wait. What two transactions could change all the same gives the
+//! second to commit 40001. What only one of them changes does not disturb the other.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use catalog::changes::Change;
+use catalog::error::CatalogError;
+use catalog::objects::{Index, Table};
+use catalog::shadow::{Prepared, Step};
+use catalog::state::CatalogState;
+use catalog::transaction_state::TransactionState;
+use common::error::Report;
+use common::fail_point;
+use common::ids::{CatalogVersion, Oid, Timestamp, TransactionId, WorkerId};
+use common::sqlstate::SqlState;
+use parking_lot::Mutex;
+use rpc::worker_api::{LockWait, Outcome, Vote};
+use schema::schema_view::SchemaView;
+use schema::write_set::WriteSet;
+
+use crate::coordinator::{CATALOG_WAIT, Coordinator};
+use crate::databases::OpenDatabase;
+use crate::transaction::{Committed, Transaction};
+
+/// How often a change is proposed again when the catalog changes under it.
+const ATTEMPTS_MAX: usize = 50;
+/// How long a transaction may stay prepared before others find out what became of it.
+const PREPARED_LIMIT: Duration = Duration::from_secs(5);
+/// Between two attempts to reach a catalog that does not answer.
+const CATALOG_PAUSE: Duration = Duration::from_millis(200);
+/// How often they look.
+const LOOK_PAUSE: Duration = Duration::from_secs(1);
+
+/// The schema changes of one open transaction. Dropping it discards them.
+pub struct SchemaChanges {
+    coordinator: Arc<Coordinator>,
+    /// Whose objects the transaction sees.
+    database: Arc<OpenDatabase>,
+    transaction: TransactionId,
+    changes: Mutex<Changes>,
+}
+
+#[derive(Default)]
+struct Changes {
+    made: Vec<Change>,
+    /// Tables and indexes as they were when a change of them was worked out first.
+    bases: Bases,
+    /// The newest version that `made` could be applied to.
+    state: Option<Arc<TransactionState>>,
+    /// The last view, and the state that it shows.
+    view: Option<(Arc<SchemaView>, Arc<TransactionState>)>,
+    shadow: ShadowStatus,
+    ended: bool,
+}
+
+/// What the catalog has of the transaction.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+enum ShadowStatus {
+    #[default]
+    Absent,
+    /// What workers must know of the changes.
+    Complete,
+    /// The answer to a step did not arrive.
+    Unknown,
+}
+
+#[derive(Default)]
+struct Bases {
+    tables: HashMap<Oid, Arc<Table>>,
+    indexes: HashMap<Oid, Arc<Index>>,
+}
+
+impl Bases {
+    fn note(&mut self, before: &CatalogState, changes: &[Change]) {
+        for change in changes {
+            match change {
+                Change::AlterTable(table) => {
+                    if let Some(base) = before.table(table.oid) {
+                        self.tables.entry(table.oid).or_insert(base);
+                    }
+                }
+                Change::AlterIndex(index) => {
+                    if let Some(base) = before.index(index.oid) {
+                        self.indexes.entry(index.oid).or_insert(base);
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Whether the changes still go from what they were worked out for.
+    fn hold(&self, before: &CatalogState) -> bool {
+        let same = |a: &Table, b: &Table| Table { indexes: Vec::new(), ..a.clone() } == Table { indexes: Vec::new(), ..b.clone() };
+        self.tables.iter().all(|(oid, base)| before.table(*oid).is_some_and(|now| Arc::ptr_eq(&now, base) || same(&now, base)))
+            && self.indexes.iter().all(|(oid, base)| before.index(*oid).is_some_and(|now| now == *base))
+    }
+}
+
+/// Numbers for views that one session sees.
+static VIEWS: AtomicU64 = AtomicU64::new(1);
+
+impl SchemaChanges {
+    /// None yet.
+    pub fn new(coordinator: &Arc<Coordinator>, database: &Arc<OpenDatabase>, transaction: TransactionId) -> Self {
+        coordinator.schema_changes.lock().insert(transaction);
+        Self { coordinator: Arc::clone(coordinator), database: Arc::clone(database), transaction, changes: Mutex::default() }
+    }
+
+    /// The catalog as the transaction sees it.
+    pub fn view(&self) -> Arc<SchemaView> {
+        // When somebody else has changed the same things, the commit will say so.
+        let state = self.state_on(self.coordinator.state()).ok();
+        let mut changes = self.changes.lock();
+        let previous = match (&changes.view, &state) {
+            (Some((view, shown)), Some(state)) if !Arc::ptr_eq(shown, state) => Arc::clone(view),
+            (Some((view, _)), _) => return Arc::clone(view),
+            (None, _) => self.database.view(&self.coordinator),
+        };
+        let Some(state) = state else { return previous };
+        let view = Arc::new(previous.successor(state.of_database_after(previous.state()), VIEWS.fetch_add(1, Ordering::Relaxed)));
+        changes.view = Some((Arc::clone(&view), state));
+        view
+    }
+
+    /// A database as the transaction has it.
+    pub fn state_of(&self, database: Oid) -> Result<CatalogState, Report> {
+        Ok(self.state_on(self.coordinator.state())?.of_database(database))
+    }
+
+    /// The changes on top of a public state; an error when they conflict with what others have changed.
+    fn state_on(&self, public: Arc<CatalogState>) -> Result<Arc<TransactionState>, Report> {
+        let mut changes = self.changes.lock();
+        if let Some(state) = changes.state.as_ref().filter(|state| state.before().version() == public.version()) {
+            return Ok(Arc::clone(state));
+        }
+        let state = match changes.state.as_ref().and_then(|state| state.rebased(Arc::clone(&public))) {
+            Some(state) => state,
+            None if !changes.bases.hold(&public) => return Err(concurrent_change()),
+            None => TransactionState::new(self.transaction, public).with(&changes.made)?,
+        };
+        Ok(Arc::clone(changes.state.insert(Arc::new(state))))
+    }
+
+    /// Whether nobody else sees the table's rows: the transaction itself made it, or has written its rows anew.
+    pub fn has_made(&self, table: &Table) -> bool {
+        self.changes.lock().state.as_ref().is_some_and(|state| state.has_created(table.storage))
+    }
+
+    /// Adds changes, and tells the workers of them what they must know; `None` when the catalog has moved on since `base`.
+    pub async fn add(&self, base: CatalogVersion, added: &[Change]) -> Result<Option<CatalogVersion>, Report> {
+        let (whole, public) = self.newest();
+        if base < whole.schema_version() {
+            return Ok(None);
+        }
+        let earlier = self.state_on(Arc::clone(&public))?;
+        let made: Vec<Change> = added.iter().map(|change| as_made(&public, change)).collect();
+        let version = self.put(&whole, Some(&earlier), earlier.with(&made)?).await?;
+        if version.is_some() {
+            let mut changes = self.changes.lock();
+            changes.made.extend(made);
+            changes.bases.note(&public, added);
+        }
+        Ok(version)
+    }
+
+    /// The newest state, and its public part.
+    fn newest(&self) -> (Arc<CatalogState>, Arc<CatalogState>) {
+        let public = self.coordinator.state();
+        let whole = self.coordinator.cache.current();
+        let public = if public.version() == whole.version() { public } else { whole.public_after(&public) };
+        (whole, public)
+    }
+
+    /// How many changes there are.
+    pub fn len(&self) -> usize {
+        self.changes.lock().made.len()
+    }
+
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Undoes all but the first `length` changes.
+    pub async fn back_to(&self, length: usize) -> Result<(), Report> {
+        if length >= self.len() && self.changes.lock().shadow != ShadowStatus::Unknown {
+            return Ok(());
+        }
+        for _ in 0..ATTEMPTS_MAX {
+            let (whole, public) = self.newest();
+            let earlier = self.state_on(Arc::clone(&public)).ok();
+            let state = {
+                let made = &self.changes.lock().made;
+                TransactionState::new(self.transaction, public).with(&made[..length.min(made.len())])?
+            };
+            if self.put(&whole, earlier.as_deref(), state).await?.is_some() {
+                self.changes.lock().made.truncate(length);
+                return Ok(());
+            }
+        }
+        Err(Report::internal("the catalog kept changing"))
+    }
+
+    /// Puts a state in place of the earlier one, both on top of `whole`; `None` when the catalog has moved on.
+    async fn put(
+        &self,
+        whole: &CatalogState,
+        earlier: Option<&TransactionState>,
+        mut state: TransactionState,
+    ) -> Result<Option<CatalogVersion>, Report> {
+        let (node, status) = (&self.coordinator.options.name, self.changes.lock().shadow);
+        if status == ShadowStatus::Complete && !whole.shadows().any(|(id, _)| id == self.transaction) {
+            return Err(CatalogError::Discarded.into());
+        }
+        let step = match earlier.filter(|_| status != ShadowStatus::Unknown) {
+            Some(earlier) => state.shadow_since(earlier, node),
+            None => Some(state.whole_shadow(whole, node)),
+        };
+        let mut version = whole.version();
+        if let Some(step) = step {
+            self.changes.lock().shadow = ShadowStatus::Unknown;
+            let next = CatalogVersion(version.0 + 1);
+            version = match self.coordinator.propose(version, &[Change::OfTransaction(self.transaction, Step::Shadow(step))]).await {
+                Ok(version) => version,
+                Err(error) if error.retryable => {
+                    self.changes.lock().shadow = status;
+                    self.coordinator.cache.wait_for(next, CATALOG_WAIT).await?;
+                    return Ok(None);
+                }
+                Err(error) => return Err(error),
+            };
+            fail_point::reached("coordinator.shadow");
+            self.changes.lock().shadow = ShadowStatus::Complete;
+            let public = self.coordinator.state();
+            if public.version() == next {
+                state = state.at_version_of(public);
+            }
+        }
+        self.changes.lock().state = Some(Arc::new(state));
+        Ok(Some(version))
+    }
+
+    /// The changes, ready to be published: where the session's own sequences stand is written into them.
+    pub fn settled(&self, sequences: &crate::sequences::SequenceMemory) -> Vec<Change> {
+        let mut made = self.changes.lock().made.clone();
+        sequences.settle(&mut made);
+        made
+    }
+
+    /// Commits them together with the rows; answers the time of the rows' commit, if there were any.
+    pub async fn commit(self: Arc<Self>, rows: Option<Transaction>, changes: Vec<Change>) -> Result<Option<Timestamp>, Report> {
+        let Some(rows) = rows else { return self.publish(changes).await.map(|()| None) };
+        let participants = rows.voters();
+        if participants.is_empty() {
+            let published = self.publish(changes).await;
+            // What was locked for the changes stays locked until its workers know them.
+            match published {
+                Ok(()) => rows.release(self.coordinator.cache.current().version()).await,
+                Err(_) => rows.abort().await,
+            }
+            return published.map(|()| None);
+        }
+        if let Err(error) = self.prepare(participants, changes).await {
+            rows.abort().await;
+            self.discard().await;
+            return Err(error);
+        }
+        fail_point::reached("coordinator.schema_prepared");
+        // The workers know what is prepared when they let go of the locks.
+        let version = self.coordinator.cache.current().version();
+        match rows.commit(version, &mut WriteSet::default(), LockWait::FOREVER).await {
+            Ok(Committed::At(at)) => {
+                fail_point::reached("coordinator.schema_rows_committed");
+                self.finish().await;
+                Ok(Some(at))
+            }
+            Ok(Committed::Refused(_)) => {
+                self.discard().await;
+                Err(Report::internal("a commit without writes was refused"))
+            }
+            Err(error) => {
+                // When the outcome of the rows is not known, whoever finds out decides about the changes.
+                if error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN {
+                    self.end()
+                } else {
+                    self.discard().await
+                }
+                Err(error)
+            }
+        }
+    }
+
+    /// Publishes the changes of a transaction that wrote no rows.
+    async fn publish(&self, changes: Vec<Change>) -> Result<(), Report> {
+        fail_point::reached("coordinator.before_publish");
+        match self.propose_last(Step::Publish(changes)).await {
+            Ok(()) => self.end(),
+            Err(error) if is_lost_answer(&error) => {
+                // It may have been made.
+                return Err(Report::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, "the outcome of the transaction is unknown")
+                    .with_detail(format!("The catalog stopped answering while the transaction committed: {error}")));
+            }
+            Err(error) => return Err(error),
+        }
+        fail_point::reached("coordinator.published");
+        Ok(())
+    }
+
+    /// Makes sure that the changes can follow the commit of the rows.
+    async fn prepare(&self, participants: Vec<WorkerId>, changes: Vec<Change>) -> Result<(), Report> {
+        let prepared = Prepared { participants, changes };
+        let node = self.coordinator.options.name.clone();
+        self.propose_last(Step::Prepare { node, prepared }).await
+    }
+
+    /// The rows are committed: the changes follow.
+    async fn finish(&self) {
+        // Whatever becomes of this attempt, nobody may discard them any more. They are this transaction's until they are made, or until it gives up: then
+        // who finds them prepared makes them.
+        self.changes.lock().ended = true;
+        if let Err(error) = conclude(&self.coordinator, self.transaction, Step::Finish).await {
+            tracing::warn!(%error, "schema changes of a transaction that has committed could not be made yet");
+        }
+        self.end();
+    }
+
+    /// Nothing of it happens.
+    pub async fn discard(&self) {
+        let is_known = self.changes.lock().shadow != ShadowStatus::Absent || self.is_prepared();
+        self.end();
+        if is_known && let Err(error) = conclude(&self.coordinator, self.transaction, Step::Discard).await {
+            tracing::warn!(%error, "schema changes of a transaction could not be discarded yet");
+        }
+    }
+
+    fn is_prepared(&self) -> bool {
+        self.coordinator.cache.current().shadows().any(|(id, shadow)| id == self.transaction && shadow.prepared.is_some())
+    }
+
+    fn end(&self) {
+        self.changes.lock().ended = true;
+        self.coordinator.schema_changes.lock().remove(&self.transaction);
+    }
+
+    async fn propose_last(&self, step: Step) -> Result<(), Report> {
+        let change = Change::OfTransaction(self.transaction, step);
+        for _ in 0..ATTEMPTS_MAX {
+            let before = self.coordinator.state();
+            let base = before.version();
+            if !self.changes.lock().bases.hold(&before) {
+                break;
+            }
+            match self.coordinator.propose(base, std::slice::from_ref(&change)).await {
+                Ok(_) => return Ok(()),
+                Err(error) if error.retryable => {
+                    self.coordinator.cache.wait_for(CatalogVersion(base.0 + 1), CATALOG_WAIT).await?;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Err(concurrent_change())
+    }
+}
+
+impl Drop for SchemaChanges {
+    fn drop(&mut self) {
+        let changes = self.changes.get_mut();
+        if changes.ended {
+            self.coordinator.schema_changes.lock().remove(&self.transaction);
+            return;
+        }
+        let (coordinator, transaction) = (Arc::clone(&self.coordinator), self.transaction);
+        let is_known = changes.shadow != ShadowStatus::Absent;
+        common::tasks::spawn("discard_schema_changes", async move {
+            if is_known && let Err(error) = conclude(&coordinator, transaction, Step::Discard).await {
+                tracing::warn!(%error, "schema changes of a transaction could not be discarded yet");
+            }
+            coordinator.schema_changes.lock().remove(&transaction);
+        });
+    }
+}
+
+/// A change as it is kept: a map whose epochs rise becomes just that, for the map may change until the commit.
+fn as_made(before: &CatalogState, change: &Change) -> Change {
+    if let Change::PutPartitionMap(map) = change
+        && let Some(known) = before.partition_map(map.relation)
+        && known.partitions.iter().map(|p| p.id).eq(map.partitions.iter().map(|p| p.id))
+    {
+        return Change::RaiseEpochs(map.relation);
+    }
+    change.clone()
+}
+
+/// Proposes what nobody can object to until it is made.
+async fn conclude(coordinator: &Coordinator, transaction: TransactionId, step: Step) -> Result<(), Report> {
+    let change = Change::OfTransaction(transaction, step);
+    let mut failure = None;
+    for _ in 0..ATTEMPTS_MAX {
+        let base = coordinator.cache.current().version();
+        match coordinator.propose(base, std::slice::from_ref(&change)).await {
+            Ok(_) => return Ok(()),
+            // To propose it again does no harm.
+            Err(error) if is_lost_answer(&error) => {
+                failure = Some(error);
+                tokio::time::sleep(CATALOG_PAUSE).await;
+            }
+            Err(error) if error.retryable => {
+                coordinator.cache.wait_for(CatalogVersion(base.0 + 1), CATALOG_WAIT).await?;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Err(failure.unwrap_or_else(|| Report::internal("the catalog kept changing")))
+}
+
+fn concurrent_change() -> Report {
+    Report::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent schema change")
+}
+
+fn is_lost_answer(error: &Report) -> bool {
+    matches!(error.sqlstate, SqlState::CONNECTION_FAILURE | SqlState::ADMIN_SHUTDOWN)
+}
+
+/// Ends, until `stop`, what coordinators have left behind: changes of transactions of this coordinator's former life, and prepared ones whose outcome
+/// nobody has told. Temporary objects of sessions that have ended go too.
+pub async fn tend_schema_changes(coordinator: Arc<Coordinator>, stop: tokio_util::sync::CancellationToken) {
+    let mut prepared_since: HashMap<TransactionId, Duration> = HashMap::new();
+    while stop.run_until_cancelled(tokio::time::sleep(LOOK_PAUSE)).await.is_some() {
+        drop_abandoned(&coordinator).await;
+        let ids: Vec<TransactionId> = coordinator.cache.current().shadows().map(|(id, _)| id).collect();
+        let now = coordinator.clock.monotonic();
+        prepared_since.retain(|id, _| ids.contains(id));
+        for id in ids {
+            if coordinator.schema_changes.lock().contains(&id) {
+                continue;
+            }
+            // Looked at again: a transaction that has ended since has made its changes, and what it had not prepared before must not be discarded now.
+            let raw = coordinator.cache.current();
+            let Some((_, shadow)) = raw.shadows().find(|(known, _)| *known == id) else { continue };
+            let decided = match &shadow.prepared {
+                None if shadow.node == coordinator.options.name => Some(Step::Discard),
+                None => None,
+                Some(_) if now.saturating_sub(*prepared_since.entry(id).or_insert(now)) < PREPARED_LIMIT => None,
+                Some(prepared) => outcome(&coordinator, id, &prepared.participants).await,
+            };
+            if let Some(step) = decided
+                && let Err(error) = conclude(&coordinator, id, step).await
+            {
+                tracing::warn!(%id, %error, "left schema changes could not be ended yet");
+            }
+        }
+    }
+}
+
+/// What became of a prepared transaction, when its participants say so.
+async fn outcome(coordinator: &Coordinator, id: TransactionId, participants: &[WorkerId]) -> Option<Step> {
+    let votes = participants.iter().map(|worker| async move { coordinator.worker(*worker)?.vote_of(id).await });
+    let votes: Result<Vec<Vote>, Report> = futures::future::join_all(votes).await.into_iter().collect();
+    let votes = votes.ok()?;
+    let is_lost = |vote: &Vote| matches!(vote, Vote::Forbidden | Vote::Decided(Outcome::Aborted));
+    let is_committed = |vote: &Vote| matches!(vote, Vote::Decided(Outcome::Committed(_)));
+    // Votes alone decide nothing: a worker that is not named here, where a serializable transaction has only read, may have refused its own.
+    match (votes.iter().any(is_lost), votes.iter().any(is_committed)) {
+        (true, _) => Some(Step::Discard),
+        (false, true) => Some(Step::Finish),
+        (false, false) => None,
+    }
+}
+
+/// How often a cleanup is proposed again when the catalog changes under it.
+const CLEANUP_ATTEMPTS_MAX: usize = 50;
+
+/// Drops the temporary objects of this coordinator's sessions that have ended.
+pub async fn drop_abandoned(coordinator: &Coordinator) {
+    for _ in 0..CLEANUP_ATTEMPTS_MAX {
+        let state = coordinator.state();
+        let name = &coordinator.options.name;
+        let changes = state.abandoned(|owner| owner.node != *name || coordinator.is_connected(owner.session));
+        if changes.is_empty() {
+            return;
+        }
+        match coordinator.propose(state.version(), &changes).await {
+            Ok(_) => return,
+            Err(error) if error.retryable => {}
+            Err(error) => {
+                tracing::warn!(%error, "temporary objects of sessions that have ended could not be dropped yet");
+                return;
+            }
+        }
+        let next = CatalogVersion(state.version().0 + 1);
+        if coordinator.cache.wait_for(next, CATALOG_WAIT).await.is_err() {
+            return;
+        }
+    }
+}

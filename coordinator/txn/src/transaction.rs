@@ -1,0 +1,340 @@
+//! The coordinator's side of transactions: see [`rpc::worker_api`] for the protocol.
+//!
+//! A [`Transaction`] is what a statement (or a block) does at the workers under one id. A statement by itself whose writes all go to one worker
+//! has none: its commit is one message. What a session knows of BEGIN … COMMIT is [`crate::transaction_block`].
+
+mod commit;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use common::error::Report;
+use common::ids::{CatalogVersion, OwnWrites, RelationId, Timestamp, TransactionId, WorkerId};
+use futures::future::join_all;
+use query::read_log::ReadLog;
+use rpc::worker_api::{LockWait, Outcome, PartitionWrites, ReadingTransaction, UndoRequest, WriteRequest, WriteResponse};
+use schema::write_set::{Refusal, RefusalKind, WriteSet};
+
+use crate::coordinator::Coordinator;
+
+pub use crate::transaction::commit::commit_statement;
+
+/// How often a decision is told to a participant that does not answer; then it finds out by itself.
+const DECIDE_ATTEMPTS: u32 = 5;
+/// Between two attempts.
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// How a commit ended.
+#[derive(Debug)]
+pub enum Committed {
+    At(Timestamp),
+    /// Nothing was written.
+    Refused(Refusal),
+}
+
+/// Whether a participant has answered: from then on it must be there.
+#[derive(Clone, Debug, Default)]
+pub struct Known(Arc<AtomicBool>);
+
+impl Known {
+    /// Whether it has answered.
+    pub fn get(&self) -> bool {
+        self.0.load(Ordering::Acquire)
+    }
+
+    /// Notes that it has.
+    pub fn set(&self) {
+        self.0.store(true, Ordering::Release);
+    }
+}
+
+/// What a transaction knows of one of its workers.
+#[derive(Clone, Debug, Default)]
+struct Participant {
+    known: Known,
+    /// The last stage in which it was asked for something.
+    stage: u32,
+}
+
+/// A place in a transaction, to go back to.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Mark {
+    /// The timestamp of the newest write before it.
+    written: Timestamp,
+    /// The stage that ends there; 0 before the first.
+    stage: u32,
+    /// Whether something was written before it that was not undone.
+    has_written: bool,
+}
+
+/// What a serializable transaction has read, and when.
+#[derive(Clone, Debug)]
+pub struct SerializableReads {
+    pub snapshot: Timestamp,
+    pub log: Arc<ReadLog>,
+}
+
+/// A transaction with an id. One that is dropped without an end is aborted in the background.
+pub struct Transaction {
+    coordinator: Arc<Coordinator>,
+    id: TransactionId,
+    participants: BTreeMap<WorkerId, Participant>,
+    /// The timestamp of the newest write that was answered.
+    written: Arc<AtomicU64>,
+    /// Each place that was marked, and each return to one, began the next; see [`rpc::worker_api::LockRequest::stage`].
+    stage: u32,
+    /// Whether something is written that is not undone.
+    has_written: bool,
+    /// The key spaces that were written.
+    relations: BTreeSet<RelationId>,
+    serializable: Option<SerializableReads>,
+    ended: bool,
+}
+
+impl Transaction {
+    /// Begins: takes an id from the oracle.
+    pub async fn begin(coordinator: &Arc<Coordinator>) -> Result<Self, Report> {
+        let id = TransactionId(coordinator.timestamp().await?.0);
+        Ok(Self {
+            coordinator: Arc::clone(coordinator),
+            id,
+            participants: BTreeMap::new(),
+            written: Arc::default(),
+            stage: 1,
+            has_written: false,
+            relations: BTreeSet::new(),
+            serializable: None,
+            ended: false,
+        })
+    }
+
+    /// These reads are validated when it commits. Nothing may have been written yet.
+    pub fn validate(&mut self, reads: Option<SerializableReads>) {
+        self.serializable = reads;
+    }
+
+    /// The workers that vote on its writes; none when it has not written.
+    pub fn voters(&self) -> Vec<WorkerId> {
+        if self.has_written { self.participants.keys().copied().collect() } else { Vec::new() }
+    }
+
+    /// Whether it has written rows (or entries) of a key space.
+    pub fn has_written(&self, relation: RelationId) -> bool {
+        self.relations.contains(&relation)
+    }
+
+    /// Its id.
+    pub fn id(&self) -> TransactionId {
+        self.id
+    }
+
+    /// The coordinator that runs it.
+    pub fn coordinator(&self) -> &Arc<Coordinator> {
+        &self.coordinator
+    }
+
+    /// What a statement that begins now sees of its writes, and who must know it still.
+    pub fn reading(&self) -> ReadingTransaction {
+        let writes = OwnWrites { transaction: self.id, up_to: Timestamp(self.written.load(Ordering::Acquire)) };
+        let known = self.participants.iter().filter(|(_, participant)| participant.known.get());
+        ReadingTransaction { writes, known_at: known.map(|(worker, _)| *worker).collect() }
+    }
+
+    /// Notes that a worker holds something of it; done before the worker is asked, so that an unanswered call is cleaned up as well. Who has asked
+    /// notes in the answer whether it was answered.
+    pub fn touch(&mut self, worker: WorkerId) -> Known {
+        self.participant(worker).known.clone()
+    }
+
+    fn participant(&mut self, worker: WorkerId) -> &mut Participant {
+        let (coordinator, id) = (&self.coordinator, self.id);
+        let participant = self.participants.entry(worker).or_insert_with(|| {
+            coordinator.transactions.touch(id, std::iter::once(worker));
+            Participant::default()
+        });
+        participant.stage = self.stage;
+        participant
+    }
+
+    /// The stage that it is in.
+    pub fn stage(&self) -> u32 {
+        self.stage
+    }
+
+    /// The place that has been reached. Nothing may be on its way.
+    pub fn mark(&mut self) -> Mark {
+        self.stage += 1;
+        Mark { written: Timestamp(self.written.load(Ordering::Acquire)), stage: self.stage - 1, has_written: self.has_written }
+    }
+
+    /// Undoes everything that was written since, and lets go of what was locked since.
+    pub async fn undo(&mut self, to: Mark) -> Result<(), Report> {
+        self.stage += 1;
+        let (id, coordinator, written, stage) = (self.id, &self.coordinator, &self.written, self.stage);
+        let calls = self.participants.iter_mut().filter(|(_, participant)| participant.stage > to.stage).map(|(worker, participant)| {
+            let request = UndoRequest { transaction: id, after: to.written, to: to.stage, stage, is_known: participant.known.get() };
+            let api = coordinator.worker(*worker);
+            async move {
+                let at = api?.undo(request).await?;
+                // Later marks are above what was undone.
+                written.fetch_max(at.0, Ordering::AcqRel);
+                participant.known.set();
+                participant.stage = to.stage;
+                Ok::<_, Report>(())
+            }
+        });
+        join_all(calls).await.into_iter().collect::<Result<(), Report>>()?;
+        self.has_written = to.has_written;
+        Ok(())
+    }
+
+    /// Writes provisionally, at all owners at once.
+    pub async fn write(&mut self, version: CatalogVersion, writes: &mut WriteSet, wait: LockWait) -> Result<Option<Refusal>, Report> {
+        self.requests(version, writes, wait).send().await
+    }
+
+    /// Begins to write provisionally; the answer comes from the task, which ends when its handle is dropped.
+    pub fn begin_write(&mut self, version: CatalogVersion, writes: &mut WriteSet, wait: LockWait) -> WriteInFlight {
+        WriteInFlight(common::tasks::spawn("write", self.requests(version, writes, wait).send()))
+    }
+
+    fn requests(&mut self, catalog_version: CatalogVersion, writes: &mut WriteSet, wait: LockWait) -> Writing {
+        self.has_written = true;
+        let (stage, transaction, is_serializable) = (self.stage, self.id, self.serializable.is_some());
+        let requests = writes.take().into_iter().map(|(worker, partitions)| {
+            self.relations.extend(partitions.iter().map(|part| part.relation));
+            let known = self.touch(worker);
+            let request = WriteRequest { catalog_version, transaction, partitions, wait, is_known: known.get(), stage, is_serializable };
+            (worker, known, request)
+        });
+        let requests = requests.collect();
+        let reads = self.serializable.as_ref().map(|reads| Arc::clone(&reads.log));
+        Writing { coordinator: Arc::clone(&self.coordinator), requests, written: Arc::clone(&self.written), reads }
+    }
+
+    /// Aborts and waits until the participants that answer have freed its locks.
+    pub async fn abort(mut self) {
+        self.abort_now().await;
+    }
+
+    /// When this is dropped half-way (a client has gone), dropping the transaction does the rest.
+    pub async fn abort_now(&mut self) {
+        decide(&self.coordinator, self.id, self.participants.keys().copied().collect(), Outcome::Aborted).await;
+        self.finish();
+    }
+
+    /// Leaves it to those who know the outcome.
+    pub fn finish(&mut self) {
+        self.ended = true;
+        self.coordinator.transactions.forget(self.id);
+    }
+
+    pub fn tell(&self, outcome: Outcome) {
+        let (coordinator, id) = (Arc::clone(&self.coordinator), self.id);
+        let participants = self.participants.keys().copied().collect();
+        common::tasks::spawn("decide", async move { decide(&coordinator, id, participants, outcome).await });
+    }
+}
+
+impl Drop for Transaction {
+    fn drop(&mut self) {
+        if !self.ended {
+            self.tell(Outcome::Aborted);
+            self.coordinator.transactions.forget(self.id);
+        }
+    }
+}
+
+/// Writes that are on their way to their owners.
+#[derive(Debug)]
+pub struct WriteInFlight(tokio::task::JoinHandle<Result<Option<Refusal>, Report>>);
+
+impl WriteInFlight {
+    /// Waits for the owners' answers.
+    pub async fn answer(&mut self) -> Result<Option<Refusal>, Report> {
+        (&mut self.0).await.map_err(|error| Report::internal(format!("writing failed: {error}")))?
+    }
+}
+
+impl Drop for WriteInFlight {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Write requests, ready to go.
+struct Writing {
+    coordinator: Arc<Coordinator>,
+    requests: Vec<(WorkerId, Known, WriteRequest)>,
+    written: Arc<AtomicU64>,
+    /// Of a serializable transaction: what it has read.
+    reads: Option<Arc<ReadLog>>,
+}
+
+impl Writing {
+    async fn send(self) -> Result<Option<Refusal>, Report> {
+        let (written, reads) = (&self.written, &self.reads);
+        let calls = self.requests.into_iter().map(|(worker, known, request)| {
+            let api = self.coordinator.worker(worker);
+            async move {
+                let sent = request.partitions.clone();
+                let response = api?.write(request).await?;
+                known.set();
+                match response {
+                    WriteResponse::Written(at) => {
+                        written.fetch_max(at.0, Ordering::AcqRel);
+                        Ok(None)
+                    }
+                    WriteResponse::Refused(outcome) => {
+                        let refusal = Refusal::find(&sent, &outcome)?;
+                        // The sender has learnt that the row is there.
+                        if let (Some(refusal), Some(reads)) = (&refusal, reads) {
+                            note_refusal(reads, worker, &sent, refusal);
+                        }
+                        Ok(refusal)
+                    }
+                }
+            }
+        });
+        first_refusal(join_all(calls).await)
+    }
+}
+
+fn note_refusal(reads: &ReadLog, worker: WorkerId, sent: &[PartitionWrites], refusal: &Refusal) {
+    if let Some(part) = sent.iter().find(|part| part.relation == refusal.relation && part.writes.iter().any(|w| w.key == refusal.key)) {
+        reads.add_key(worker, part.partition, part.relation, &refusal.key);
+        if let RefusalKind::Duplicate { existing, .. } = &refusal.kind {
+            reads.add_key(worker, part.partition, part.relation, existing);
+        }
+    }
+}
+
+async fn decide(coordinator: &Coordinator, id: TransactionId, participants: Vec<WorkerId>, outcome: Outcome) {
+    let calls = participants.into_iter().map(|worker| async move {
+        for _ in 0..DECIDE_ATTEMPTS {
+            let told = match coordinator.worker(worker) {
+                Ok(api) => api.decide(id, outcome).await,
+                Err(error) => Err(error),
+            };
+            match told {
+                Ok(()) => {
+                    common::fail_point::reached("coordinator.decided");
+                    return;
+                }
+                Err(error) => tracing::debug!(%worker, %error, "a decision did not arrive"),
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    });
+    join_all(calls).await;
+}
+
+fn first_refusal(answers: Vec<Result<Option<Refusal>, Report>>) -> Result<Option<Refusal>, Report> {
+    let mut refusal = None;
+    for answer in answers {
+        refusal = answer?.or(refusal);
+    }
+    Ok(refusal)
+}

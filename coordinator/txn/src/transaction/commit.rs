@@ -1,0 +1,312 @@
+//! The end of a transaction: one message to one worker, or one round of votes.
+//!
+//! A round of votes that has begun is brought to its end whether or not its client is still there. Once the last vote is durable the transaction
+//! is committed, and some of its participants may know; so nobody may abort it any more because of what happens at this side. What may still end it
+//! is a vote that is not made: a client that has gone ends the waits for locks.
+//!
+//! When an answer is lost, the worker is asked what it knows, within limits. After these the outcome is unknown to this node, and 40003 says so.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::error::Report;
+use common::fail_point;
+use common::ids::{CatalogVersion, Timestamp, TransactionId, WorkerId};
+use common::sqlstate::SqlState;
+use futures::future::join_all;
+use rpc::worker_api::{
+    CommitRequest, CommitResponse, LockWait, Outcome, PartitionWrites, PrepareRequest, PrepareResponse, Validation, Vote, WorkerApi,
+};
+use schema::write_set::{Refusal, WriteSet};
+use tokio_util::sync::CancellationToken;
+
+use crate::commit_phase;
+use crate::coordinator::Coordinator;
+use crate::transaction::{Committed, RETRY_PAUSE, Transaction};
+
+/// How long a worker whose answer was lost is asked before the outcome is called unknown.
+const ASK_LIMIT: Duration = Duration::from_secs(15);
+/// Votes that took longer to gather are asked for again: meanwhile a participant may have forbidden one, and have forgotten that it did.
+const VOTES_TRUSTED: Duration = Duration::from_secs(3);
+/// How often the waits for locks of a commit are ended whose client has gone.
+const WAITS_PAUSE: Duration = Duration::from_millis(100);
+
+/// What the participants are told of the commit.
+struct Last {
+    version: CatalogVersion,
+    writes: HashMap<WorkerId, Vec<PartitionWrites>>,
+    wait: LockWait,
+    reads: Option<BTreeMap<WorkerId, Validation>>,
+}
+
+impl Transaction {
+    /// Commits, with the last writes.
+    pub async fn commit(mut self, version: CatalogVersion, writes: &mut WriteSet, wait: LockWait) -> Result<Committed, Report> {
+        for worker in writes.workers().collect::<Vec<_>>() {
+            self.touch(worker);
+        }
+        let reads = self.reads_to_validate(writes);
+        if self.participants.is_empty() {
+            self.finish();
+            return Ok(Committed::At(Timestamp(self.id.0)));
+        }
+        if !self.has_written && writes.is_empty() {
+            // Locks without writes: nothing is to be agreed on.
+            self.abort_now().await;
+            return Ok(Committed::At(Timestamp(self.id.0)));
+        }
+        let last = Last { version, writes: writes.take().into_iter().collect(), wait, reads };
+        commit_phase::begin();
+        if self.participants.len() == 1 { self.end_with(last).await } else { self.end_in_background(last).await }
+    }
+
+    /// Ends a transaction that has written nothing; each worker lets go of its locks when it knows this version of the catalog.
+    pub async fn release(mut self, version: CatalogVersion) {
+        let calls = self.participants.iter().map(|(&worker, participant)| {
+            let request = CommitRequest {
+                catalog_version: version,
+                transaction: Some(self.id),
+                writes: Vec::new(),
+                wait: LockWait::FOREVER,
+                is_known: participant.known.get(),
+                validation: None,
+            };
+            let api = self.coordinator.worker(worker);
+            async move { api?.commit(request).await }
+        });
+        let answers = join_all(calls).await;
+        if answers.iter().all(Result::is_ok) {
+            self.finish();
+        } else {
+            self.abort_now().await;
+        }
+    }
+
+    /// Commits in a task of its own, which goes on when the caller does not.
+    async fn end_in_background(self, last: Last) -> Result<Committed, Report> {
+        let abandoned = CancellationToken::new();
+        let is_waited_for = abandoned.clone().drop_guard();
+        let (coordinator, session) = (Arc::clone(&self.coordinator), last.wait.session);
+        let task = common::tasks::spawn("commit", async move {
+            let end = self.end_with(last);
+            tokio::pin!(end);
+            tokio::select! {
+                committed = &mut end => return committed,
+                () = abandoned.cancelled() => {}
+            }
+            loop {
+                if session != 0 {
+                    coordinator.cancel_waits(session).await;
+                }
+                if let Ok(committed) = tokio::time::timeout(WAITS_PAUSE, &mut end).await {
+                    return committed;
+                }
+            }
+        });
+        let committed = task.await;
+        is_waited_for.disarm();
+        committed.map_err(|error| Report::internal(format!("a commit failed: {error}")))?
+    }
+
+    async fn end_with(mut self, last: Last) -> Result<Committed, Report> {
+        let result = if self.participants.len() == 1 { self.commit_on_one(last).await } else { self.commit_on_several(last).await };
+        match &result {
+            Ok(Committed::At(_)) => self.finish(),
+            Ok(Committed::Refused(_)) => self.abort_now().await,
+            // After an unknown outcome the participants decide by themselves; an abort by us could contradict a commit.
+            Err(error) if error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN => self.finish(),
+            Err(_) => self.abort_now().await,
+        }
+        result
+    }
+
+    /// What a serializable transaction has read, by worker; each worker where it has read takes part in the commit. One that has written nothing
+    /// needs no validation: it stands where its snapshot is.
+    fn reads_to_validate(&mut self, writes: &WriteSet) -> Option<BTreeMap<WorkerId, Validation>> {
+        let reads = self.serializable.clone().filter(|_| self.has_written || !writes.is_empty())?;
+        let mut by_worker = reads.log.by_worker();
+        for worker in by_worker.keys() {
+            self.touch(*worker);
+        }
+        let validation = |worker: &WorkerId| Validation { snapshot: reads.snapshot, reads: by_worker.remove(worker).unwrap_or_default() };
+        let participants: Vec<WorkerId> = self.participants.keys().copied().collect();
+        Some(participants.iter().map(validation).zip(&participants).map(|(validation, worker)| (*worker, validation)).collect())
+    }
+
+    async fn commit_on_one(&self, last: Last) -> Result<Committed, Report> {
+        let Last { version, writes, wait, mut reads } = last;
+        let (&worker, participant) = self.participants.first_key_value().expect("the caller counted one participant");
+        let request = CommitRequest {
+            catalog_version: version,
+            transaction: Some(self.id),
+            writes: writes.into_values().next().unwrap_or_default(),
+            wait,
+            is_known: participant.known.get(),
+            validation: reads.as_mut().and_then(|reads| reads.remove(&worker)),
+        };
+        match commit_at(&self.coordinator, worker, request).await {
+            // Without earlier writes the log says nothing of its id.
+            Err(error) if is_lost_answer(&error) && !self.has_written => Err(unknown_outcome(worker, &error)),
+            Err(error) if is_lost_answer(&error) => ask(&self.coordinator, worker, self.id, error).await?.map(Committed::At),
+            result => result,
+        }
+    }
+
+    async fn commit_on_several(&self, last: Last) -> Result<Committed, Report> {
+        let Last { version, mut writes, wait, mut reads } = last;
+        let names: Vec<WorkerId> = self.participants.keys().copied().collect();
+        fail_point::reached("coordinator.before_votes");
+        let began = self.coordinator.clock.monotonic();
+        let calls = self.participants.iter().map(|(&worker, participant)| {
+            let request = PrepareRequest {
+                catalog_version: version,
+                transaction: self.id,
+                participants: names.clone(),
+                writes: writes.remove(&worker).unwrap_or_default(),
+                wait,
+                is_known: participant.known.get(),
+                validation: reads.as_mut().and_then(|reads| reads.remove(&worker)),
+            };
+            self.vote(worker, request)
+        });
+        let mut at = Timestamp::MIN;
+        let (mut refusal, mut failure, mut unknown) = (None, None, None);
+        for answer in join_all(calls).await {
+            match answer {
+                Ok(Ok(voted)) => at = at.max(voted),
+                Ok(Err(refused)) => refusal = Some(refused),
+                Err(error) if error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN => unknown = Some(error),
+                Err(error) => failure = Some(error),
+            }
+        }
+        // One vote that is known to be missing for ever decides, whatever the unanswered ones were.
+        if let Some(refused) = refusal {
+            return Ok(Committed::Refused(refused));
+        }
+        if let Some(error) = failure.or(unknown) {
+            return Err(error);
+        }
+        if self.coordinator.clock.monotonic().saturating_sub(began) > VOTES_TRUSTED {
+            self.confirm_votes().await?;
+        }
+        fail_point::reached("coordinator.voted");
+        self.tell(Outcome::Committed(at));
+        Ok(Committed::At(at))
+    }
+
+    /// Makes sure that all votes still stand.
+    async fn confirm_votes(&self) -> Result<(), Report> {
+        let late = || Report::new(SqlState::CONNECTION_FAILURE, "this coordinator was too slow");
+        let asked = self.participants.keys().map(|worker| ask(&self.coordinator, *worker, self.id, late()));
+        for vote in join_all(asked).await {
+            vote??;
+        }
+        Ok(())
+    }
+
+    /// One participant's vote; when its answer is lost, what it says when asked again.
+    async fn vote(&self, id: WorkerId, request: PrepareRequest) -> Result<Result<Timestamp, Refusal>, Report> {
+        let sent = request.writes.clone();
+        let answer = self.coordinator.worker(id)?.prepare(request).await;
+        fail_point::reached("coordinator.vote");
+        match answer {
+            Ok(PrepareResponse::Voted(at)) => Ok(Ok(at)),
+            Ok(PrepareResponse::Refused(outcome)) => {
+                let refused = Refusal::find(&sent, &outcome)?;
+                refused.map(Err).ok_or_else(|| Report::internal("a worker refused a vote without a reason"))
+            }
+            Err(error) if is_lost_answer(&error) => ask(&self.coordinator, id, self.id, error).await?.map(Ok),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// What a worker knows of a transaction whose answer was `lost`: its commit timestamp (or, of several votes, its own), or the error because of which it has not
+/// committed and never will. An error outside says that the worker does not answer.
+async fn ask(
+    coordinator: &Coordinator,
+    id: WorkerId,
+    transaction: TransactionId,
+    lost: Report,
+) -> Result<Result<Timestamp, Report>, Report> {
+    let asking = async {
+        loop {
+            if let Ok(worker) = coordinator.worker(id)
+                && let Ok(vote) = worker.vote_of(transaction).await
+            {
+                return vote;
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    };
+    match tokio::time::timeout(ASK_LIMIT, asking).await {
+        Ok(Vote::Prepared(at) | Vote::Decided(Outcome::Committed(at))) => Ok(Ok(at)),
+        Ok(Vote::Forbidden | Vote::Decided(Outcome::Aborted)) => Ok(Err(not_committed(&lost))),
+        Err(_) => Err(unknown_outcome(id, &lost)),
+    }
+}
+
+/// 40003: whether the transaction committed is not known here.
+fn unknown_outcome(worker: WorkerId, lost: &Report) -> Report {
+    Report::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, "the outcome of the transaction is unknown")
+        .with_detail(format!("Worker {worker} stopped answering while the transaction committed: {lost}"))
+}
+
+/// A client that hears of a lost connection cannot tell whether it has committed; this one has not.
+fn not_committed(lost: &Report) -> Report {
+    Report::new(SqlState::SERIALIZATION_FAILURE, "could not commit because a worker stopped answering")
+        .with_detail(lost.to_string())
+        .with_hint("The transaction might succeed if retried.")
+}
+
+/// Whether the call may have been carried out although it failed.
+fn is_lost_answer(error: &Report) -> bool {
+    // A call that can be repeated has not left this node.
+    !error.retryable
+        && matches!(
+            error.sqlstate,
+            SqlState::CONNECTION_FAILURE | SqlState::ADMIN_SHUTDOWN | SqlState::CRASH_SHUTDOWN | SqlState::CONNECTION_EXCEPTION
+        )
+}
+
+async fn commit_at(coordinator: &Coordinator, id: WorkerId, request: CommitRequest) -> Result<Committed, Report> {
+    let worker: Arc<dyn WorkerApi> = coordinator.worker(id)?;
+    // Who is refused must be found again in what was sent; only writes with a precondition can be.
+    let sent = request.writes.clone();
+    match worker.commit(request).await? {
+        CommitResponse::Committed(at) => Ok(Committed::At(at)),
+        CommitResponse::Refused(outcome) => match Refusal::find(&sent, &outcome)? {
+            Some(refusal) => Ok(Committed::Refused(refusal)),
+            None => Err(Report::internal("a worker refused a commit without a reason")),
+        },
+    }
+}
+
+/// Commits a statement by itself: one message when one worker owns all of its rows, votes otherwise.
+pub async fn commit_statement(
+    coordinator: &Arc<Coordinator>,
+    version: CatalogVersion,
+    writes: &mut WriteSet,
+    wait: LockWait,
+) -> Result<Committed, Report> {
+    let mut workers = writes.workers();
+    match (workers.next(), workers.next()) {
+        (None, _) => Ok(Committed::At(Timestamp::MIN)),
+        (Some(worker), None) => {
+            drop(workers);
+            let writes = writes.take().pop().map(|(_, writes)| writes).unwrap_or_default();
+            let request = CommitRequest { catalog_version: version, transaction: None, writes, wait, is_known: false, validation: None };
+            commit_phase::begin();
+            match commit_at(coordinator, worker, request).await {
+                // It has no id to ask for.
+                Err(error) if is_lost_answer(&error) => Err(unknown_outcome(worker, &error)),
+                result => result,
+            }
+        }
+        _ => {
+            drop(workers);
+            Transaction::begin(coordinator).await?.commit(version, writes, wait).await
+        }
+    }
+}
