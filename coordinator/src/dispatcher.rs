@@ -12,7 +12,6 @@ use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
-use ddl::temporary;
 use executor::hosts::{Running, StatementRunner};
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
@@ -80,13 +79,13 @@ impl StatementRunner for Dispatcher {
         parameters: &'a [Datum],
     ) -> Running<'a, StatementResult> {
         match statement {
-            BoundStatement::Maintenance(_) => Box::pin(ddl::maintenance::execute(session, &prepared.statement)),
+            BoundStatement::Maintenance(_) => Box::pin(ddl::execute_maintenance(session, &prepared.statement)),
             BoundStatement::Object(object) => Box::pin(ddl::execute_object(session, &prepared.statement, object)),
-            BoundStatement::Database(database) => Box::pin(ddl::databases::execute(session, database)),
+            BoundStatement::Database(database) => Box::pin(ddl::execute_database(session, database)),
             BoundStatement::Routine(routine) => match &**routine {
                 RoutineStatement::Do { language, body } => Box::pin(routines::inline::execute(session, prepared, language, body)),
                 RoutineStatement::Call(_) => Box::pin(ready(Err(Report::internal("CALL is bound as a statement of its own")))),
-                definition => Box::pin(ddl::routines::execute(session, prepared, definition)),
+                definition => Box::pin(ddl::execute_routine(session, prepared, definition)),
             },
             BoundStatement::Call(call) => {
                 let host = Arc::clone(&session.hosts.routines);
@@ -99,7 +98,7 @@ impl StatementRunner for Dispatcher {
     }
 
     fn after_commit<'a>(&self, session: &'a mut SessionState) -> Running<'a, ()> {
-        Box::pin(temporary::after_commit(session))
+        Box::pin(ddl::run_on_commit_actions(session))
     }
 }
 
@@ -135,7 +134,7 @@ pub(crate) async fn execute(
         }
         Ok(result) => {
             if session.temporary_work && !session.transaction.is_open() {
-                Box::pin(temporary::after_commit(session)).await?;
+                Box::pin(ddl::run_on_commit_actions(session)).await?;
             }
             Ok(result)
         }

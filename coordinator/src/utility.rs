@@ -6,7 +6,6 @@ use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::SqlType;
-use ddl::{extension, temporary};
 use executor::copy::{copy_in, copy_out};
 use executor::cursors::statements;
 use executor::locks::lock_table;
@@ -89,8 +88,8 @@ pub async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>, tree:
         Statement::Copy { to: true, .. } => Ok(StatementResult::CopyOut(copy_out::begin(session, prepared, tree).await?)),
         Statement::Lock(lock) => lock_table::execute(session, prepared, lock).await,
         Statement::LISTEN { .. } | Statement::UNLISTEN { .. } | Statement::NOTIFY { .. } => notify(session, tree).await,
-        Statement::CreateExtension(create) => extension::create(session, create),
-        Statement::DropExtension(drop) => extension::drop(session, drop),
+        Statement::CreateExtension(create) => ddl::create_extension(session, create),
+        Statement::DropExtension(drop) => ddl::drop_extension(session, drop),
         other => Err(Report::unsupported(kind(other))),
     }
 }
@@ -98,7 +97,7 @@ pub async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>, tree:
 /// DISCARD.
 async fn discard(session: &mut SessionState, what: DiscardObject) -> Result<StatementResult, Report> {
     match what {
-        DiscardObject::TEMP => temporary::discard(session).await?,
+        DiscardObject::TEMP => ddl::discard_temporary(session).await?,
         DiscardObject::PLANS => {}
         DiscardObject::SEQUENCES => session.sequences.discard(),
         DiscardObject::ALL => {
@@ -109,7 +108,7 @@ async fn discard(session: &mut SessionState, what: DiscardObject) -> Result<Stat
             session.locks.call("pg_advisory_unlock_all", &[], session.lock_wait()).await?;
             session.notifications.listen(Listening::ToNothing);
             session.end_notifications_alone().await?;
-            temporary::discard(session).await?;
+            ddl::discard_temporary(session).await?;
             session.sequences.discard();
             session.prepared.clear();
             session.cursors.close_all();

@@ -14,9 +14,13 @@ use schema::names::{folded, split_name};
 use sql::object_syntax::ObjectStatement;
 use sqlparser::ast::{CommentObject, ObjectName, Statement};
 
-use crate::{ATTEMPTS_MAX, DdlContext, missing_relation, own_objects, propose, too_many_attempts};
+use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
+use crate::lookup::built_in_objects;
+use crate::lookup::columns::attnum;
+use crate::lookup::context::DdlContext;
+use crate::lookup::relations::{key_constraint, missing_relation};
 
-pub(super) async fn execute(session: &mut SessionState, tree: &Statement) -> Result<StatementResult, Report> {
+pub(crate) async fn execute(session: &mut SessionState, tree: &Statement) -> Result<StatementResult, Report> {
     let Statement::Comment { object_type, object_name, comment, .. } = tree else {
         return Err(Report::internal("COMMENT without its statement"));
     };
@@ -32,7 +36,7 @@ pub(super) async fn execute(session: &mut SessionState, tree: &Statement) -> Res
     Err(too_many_attempts())
 }
 
-pub(super) fn change(object: Oid, attnum: i16, text: Option<&str>) -> Change {
+pub(crate) fn change(object: Oid, attnum: i16, text: Option<&str>) -> Change {
     match text {
         None | Some("") => Change::DropComment(object, attnum),
         Some(text) => Change::PutComment(Comment { object, attnum, text: text.to_owned() }),
@@ -40,7 +44,7 @@ pub(super) fn change(object: Oid, attnum: i16, text: Option<&str>) -> Change {
 }
 
 /// COMMENT ON what belongs to a table.
-pub(super) async fn on_part(session: &mut SessionState, statement: &ObjectStatement) -> Result<StatementResult, Report> {
+pub(crate) async fn on_part(session: &mut SessionState, statement: &ObjectStatement) -> Result<StatementResult, Report> {
     match statement {
         ObjectStatement::CommentOnTrigger { trigger, table, text } => on_trigger(session, &folded(trigger), table, text.as_deref()).await,
         ObjectStatement::CommentOnPolicy { policy, table, text } => on_policy(session, &folded(policy), table, text.as_deref()).await,
@@ -143,7 +147,7 @@ fn target(around: &DdlContext, kind: CommentObject, name: &ObjectName) -> Result
         CommentObject::Column => column(around, name).map(Some),
         CommentObject::Table | CommentObject::View | CommentObject::MaterializedView | CommentObject::Sequence | CommentObject::Index => {
             let Some(oid) = relation else {
-                return own_objects::relation(name).map(|oid| Some((oid, 0))).ok_or_else(|| missing_relation(name));
+                return built_in_objects::relation(name).map(|oid| Some((oid, 0))).ok_or_else(|| missing_relation(name));
             };
             let (state, is) = (&around.state, |what: &str, there: bool| if there { whole(oid) } else { Err(wrong(what)) });
             match kind {
@@ -156,7 +160,7 @@ fn target(around: &DdlContext, kind: CommentObject, name: &ObjectName) -> Result
                 _ => is("an index", state.table(oid).is_none() && state.view(oid).is_none() && state.sequence(oid).is_none()),
             }
         }
-        CommentObject::Type | CommentObject::Domain => match own_objects::own_type(name) {
+        CommentObject::Type | CommentObject::Domain => match built_in_objects::own_type(name) {
             Some(own) if around.user_type(name)?.is_none() => whole(own),
             _ => whole(around.existing_type(name)?.oid),
         },
@@ -178,7 +182,7 @@ fn found(around: &DdlContext, name: &ObjectName) -> Result<Option<Oid>, Report> 
     }
     Ok(match around.named(name, CatalogState::relation_named)? {
         Some(oid) => Some(oid),
-        None => crate::rename::key_of(around, name)?.map(|(_, oid)| oid),
+        None => key_constraint(around, name)?.map(|(_, oid)| oid),
     })
 }
 
@@ -194,13 +198,13 @@ fn column(around: &DdlContext, name: &ObjectName) -> Result<(Oid, i16), Report> 
         Report::new(SqlState::UNDEFINED_COLUMN, message)
     };
     let Some(oid) = found(around, &relation)? else {
-        if let Some(own) = own_objects::column(&relation, &column) {
+        if let Some(own) = built_in_objects::column(&relation, &column) {
             return Ok(own);
         }
         let ty = around.user_type(&relation)?.ok_or_else(|| missing_relation(&relation))?;
         let rows = ty.rows().ok_or_else(|| missing_relation(&relation))?;
         let (at, _) = rows.definition().named(&column).ok_or_else(missing)?;
-        return Ok((row_type_oids(ty.oid).0, crate::definition::attnum(at)?));
+        return Ok((row_type_oids(ty.oid).0, attnum(at)?));
     };
     if let Some(table) = around.state.table(oid) {
         return Ok((oid, table.column_named(&column).ok_or_else(missing)?.attnum));

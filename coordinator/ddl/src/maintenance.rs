@@ -6,22 +6,23 @@
 use catalog::objects::Table;
 use catalog::privileges::Members;
 use catalog::roles::CHECKPOINT;
-use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use schema::built_in::lookup;
 use schema::names::{folded, split_name};
 use sql::maintenance_syntax::{MaintenanceStatement, TableColumns};
 use sql::parse::ParsedStatement;
 use sqlparser::ast::{Ident, ObjectName};
 
-use crate::databases::refuse_in_block;
-use crate::permissions::must_own;
-use crate::rename::key_of;
-use crate::{DdlContext, alter_table, hints, reindex};
+use crate::change::transaction::refuse_in_block;
+use crate::definition::ignored_options;
+use crate::index::reindex;
+use crate::lookup::columns::column_index;
+use crate::lookup::context::DdlContext;
+use crate::lookup::relations::{Relation, find_relation, no_table};
+use crate::permissions::privileges::must_own;
 
 /// Runs a maintenance command.
 pub async fn execute(session: &mut SessionState, parsed: &ParsedStatement) -> Result<StatementResult, Report> {
@@ -48,33 +49,6 @@ pub async fn execute(session: &mut SessionState, parsed: &ParsedStatement) -> Re
     Ok(StatementResult::Command(statement.tag().to_owned()))
 }
 
-/// What a name stands for.
-pub(super) enum Relation {
-    Table(std::sync::Arc<Table>),
-    /// A system catalog, whose rows are computed.
-    Catalog(Oid),
-    /// A view, an index or a sequence.
-    Other,
-}
-
-/// The relation of a name; 42P01 or 3F000 when there is none.
-pub(super) fn relation(around: &DdlContext, name: &ObjectName) -> Result<Relation, Report> {
-    let find = |state: &CatalogState, schema: &str, name: &str| match state.relation_named(schema, name) {
-        Some(oid) => Some(state.table(oid).map_or(Relation::Other, Relation::Table)),
-        None => lookup::oid_of(state, schema, name).map(Relation::Catalog),
-    };
-    match around.named(name, find)? {
-        Some(relation) => Ok(relation),
-        None if key_of(around, name)?.is_some() => Ok(Relation::Other),
-        None => Err(around.missing(name)),
-    }
-}
-
-/// 42809 for a relation that has no rows of its own.
-pub(super) fn no_table(name: &str) -> Report {
-    Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a table or materialized view"))
-}
-
 /// Checks the tables of a VACUUM or an ANALYZE, and warns of those that it skips; answers whether one is left.
 fn check_tables(session: &mut SessionState, tables: &[TableColumns], verb: &str) -> Result<bool, Report> {
     let (around, role) = (DdlContext::of(session), session.role());
@@ -86,7 +60,7 @@ fn check_tables(session: &mut SessionState, tables: &[TableColumns], verb: &str)
     }
     let mut is_any_left = false;
     for TableColumns { table: name, columns } in tables {
-        let reason = match relation(&around, name)? {
+        let reason = match find_relation(&around, name)? {
             Relation::Table(table) if may(table.oid) => check_columns(&table, columns).map(|()| None)?,
             Relation::Catalog(oid) if may(oid) => None,
             Relation::Table(_) => Some(format!("only table or database owner can {verb} it")),
@@ -106,7 +80,7 @@ fn check_tables(session: &mut SessionState, tables: &[TableColumns], verb: &str)
 fn check_columns(table: &Table, columns: &[Ident]) -> Result<(), Report> {
     let mut seen = Vec::with_capacity(columns.len());
     for name in columns.iter().map(folded) {
-        let at = alter_table::place(table, &name)?;
+        let at = column_index(table, &name)?;
         if seen.contains(&at) {
             let message = format!("column \"{name}\" of relation \"{}\" appears more than once", table.name);
             return Err(Report::new(SqlState::DUPLICATE_COLUMN, message));
@@ -118,10 +92,10 @@ fn check_columns(table: &Table, columns: &[Ident]) -> Result<(), Report> {
 
 fn cluster(session: &SessionState, name: &ObjectName, index: Option<&Ident>) -> Result<(), Report> {
     let (around, bare) = (DdlContext::of(session), split_name(name)?.1);
-    match relation(&around, name)? {
+    match find_relation(&around, name)? {
         Relation::Table(table) => {
             must_own(&around.state, session.role(), table.oid, "table", &bare)?;
-            index.map_or(Ok(()), |index| hints::check_cluster_index(&around.state, &table, index))
+            index.map_or(Ok(()), |index| ignored_options::check_cluster_index(&around.state, &table, index))
         }
         Relation::Catalog(oid) => must_own(&around.state, session.role(), oid, "table", &bare),
         Relation::Other => Err(no_table(&bare)),

@@ -15,16 +15,21 @@ use sql::bind::type_name::sql_type;
 use sql::sequence_syntax::SequenceOptions;
 use sqlparser::ast::ObjectName;
 
-use crate::{ATTEMPTS_MAX, DdlContext, Ids, propose, too_many_attempts};
+use crate::change::ids::Ids;
+use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
+use crate::change::temporary_schema::prepare_temporary_schema;
+use crate::lookup::context::DdlContext;
+use crate::lookup::descriptions::cascades_to;
+use crate::lookup::relations::{missing_relation, skipped_relation};
 
-pub(super) async fn create(
+pub(crate) async fn create(
     session: &mut SessionState,
     temporary: bool,
     if_not_exists: bool,
     name: &ObjectName,
     options: &SequenceOptions,
 ) -> Result<StatementResult, Report> {
-    let temporary = crate::temporary::prepare_place(session, name, temporary).await?;
+    let temporary = prepare_temporary_schema(session, name, temporary).await?;
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let (schema, name) = around.new_name(name, temporary)?;
@@ -48,7 +53,7 @@ pub(super) async fn create(
     Err(too_many_attempts())
 }
 
-pub(super) async fn alter(
+pub(crate) async fn alter(
     session: &mut SessionState,
     if_exists: bool,
     name: &ObjectName,
@@ -58,10 +63,10 @@ pub(super) async fn alter(
         let around = DdlContext::of(session);
         let Some(sequence) = around.sequence(name)? else {
             if if_exists {
-                session.notices.push(crate::skipped_relation(name));
+                session.notices.push(skipped_relation(name));
                 return Ok(StatementResult::Command("ALTER SEQUENCE".into()));
             }
-            return Err(crate::missing_relation(name));
+            return Err(missing_relation(name));
         };
         let mut altered = with_options(session, &around, &sequence, options).await?;
         if let Some(owned_by) = &options.owned_by {
@@ -97,7 +102,7 @@ async fn with_options(
 }
 
 /// Changes the sequence of an identity column.
-pub(super) async fn alter_by_oid(session: &mut SessionState, oid: Oid, options: &SequenceOptions) -> Result<(), Report> {
+pub(crate) async fn alter_by_oid(session: &mut SessionState, oid: Oid, options: &SequenceOptions) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let sequence = around.state.sequence(oid).ok_or_else(|| Report::internal("an identity column has no sequence"))?;
@@ -127,7 +132,7 @@ fn owner(around: &DdlContext, schema: Oid, name: Option<&ObjectName>) -> Result<
         }
     };
     let table_name = ObjectName(parts);
-    let table = around.table(&table_name)?.ok_or_else(|| crate::missing_relation(&table_name))?;
+    let table = around.table(&table_name)?.ok_or_else(|| missing_relation(&table_name))?;
     if table.schema != schema {
         return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "sequence must be in same schema as table it is linked to"));
     }
@@ -140,7 +145,7 @@ fn owner(around: &DdlContext, schema: Oid, name: Option<&ObjectName>) -> Result<
 }
 
 /// A sequence by its options.
-pub(super) fn new_sequence(oid: Oid, schema: Oid, name: String, options: &SequenceOptions) -> Result<Sequence, Report> {
+fn new_sequence(oid: Oid, schema: Oid, name: String, options: &SequenceOptions) -> Result<Sequence, Report> {
     let position = SequencePosition { last: 1, is_called: false };
     let blank = Sequence {
         oid,
@@ -251,23 +256,23 @@ fn check_position(s: &Sequence, last: i64) -> Result<(), Report> {
 }
 
 /// The expression that asks a sequence: by its oid, so that it may be renamed.
-pub(super) fn next_value(sequence: Oid) -> String {
+pub(crate) fn next_value(sequence: Oid) -> String {
     format!("nextval('{sequence}'::regclass)")
 }
 
 /// A sequence that a column brings with it.
 #[derive(Clone, Debug)]
-pub(super) struct OwnedSequence {
+pub(crate) struct OwnedSequence {
     /// The column's name.
-    pub(super) column: String,
-    pub(super) ty: SqlType,
-    pub(super) options: SequenceOptions,
-    pub(super) is_identity: bool,
+    pub(crate) column: String,
+    pub(crate) ty: SqlType,
+    pub(crate) options: SequenceOptions,
+    pub(crate) is_identity: bool,
 }
 
 impl OwnedSequence {
     /// The sequence, for a column of the table; the column's default is to ask it.
-    pub(super) fn make(&self, oid: Oid, name: String, table: &Table, attnum: i16) -> Result<Sequence, Report> {
+    pub(crate) fn make(&self, oid: Oid, name: String, table: &Table, attnum: i16) -> Result<Sequence, Report> {
         let mut options = self.options.clone();
         options.ty = None;
         let base = new_sequence_of_type(oid, table.schema, name, self.ty, &options)?;
@@ -283,7 +288,7 @@ fn new_sequence_of_type(oid: Oid, schema: Oid, name: String, ty: SqlType, option
 }
 
 /// DROP SEQUENCE: the sequence with the defaults that ask it, if `cascade`.
-pub(super) fn drop_sequence(
+pub(crate) fn drop_sequence(
     around: &DdlContext,
     sequence: &Arc<Sequence>,
     cascade: bool,
@@ -323,7 +328,7 @@ pub(super) fn drop_sequence(
         .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
     }
     if !dependents.is_empty() {
-        session.notices.push(crate::cascades_to(&dependents));
+        session.notices.push(cascades_to(&dependents));
     }
     changes.push(Change::DropSequence(sequence.oid));
     Ok(())

@@ -1,0 +1,118 @@
+//! CREATE DATABASE from a template: copies its objects under new ids, and its rows, in one transaction.
+
+use std::sync::Arc;
+
+use catalog::changes::Change;
+use catalog::databases::{Database, DatabaseCopy};
+use catalog::state::CatalogState;
+use common::error::Report;
+use common::ids::Oid;
+use executor::session::SessionState;
+use functions::context::SessionSettings;
+use rpc::catalog_api::SequenceCall;
+use schema::schema_view::SchemaView;
+use schema::write_set::WriteSet;
+
+use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
+use crate::expression::index_expression::bound_again;
+use crate::index::transactional_build::RowBatches;
+
+/// Makes a database that has all that another one has; its number, if it is 0, is given here. The session is in a block.
+pub(super) async fn copy(session: &mut SessionState, template: Oid, database: &Database) -> Result<(), Report> {
+    session.begin_schema_changes().await?;
+    let (source, made) = make(session, template, database).await?;
+    if made.tables.is_empty() {
+        return Ok(());
+    }
+    let source = Seen::new(session, source);
+    let target = renew_indexes(session, &made).await?;
+    for (old, new) in &made.tables {
+        copy_rows(session, (&source, *old), (&target, *new)).await?;
+    }
+    Ok(())
+}
+
+/// Proposes the objects; answers the template as they were copied from it.
+async fn make(session: &SessionState, template: Oid, database: &Database) -> Result<(CatalogState, DatabaseCopy), Report> {
+    for _ in 0..ATTEMPTS_MAX {
+        let state = session.coordinator.cache.current();
+        let wanted = u32::try_from(state.copy_of(template, database, 0)?.next).map_err(|_| Report::internal("too many objects"))?;
+        let first = session.coordinator.catalog.allocate_ids(wanted).await?;
+        let mut made = state.copy_of(template, database, first)?;
+        for (old, new) in &made.sequences {
+            let standing = session.coordinator.catalog.sequence(*old, SequenceCall::Read).await?;
+            let position = catalog::objects::SequencePosition { last: standing.value, is_called: standing.is_called };
+            for change in &mut made.changes {
+                if let Change::PutSequence(sequence) = change
+                    && sequence.oid == *new
+                {
+                    *sequence = sequence.clone().restarted(position);
+                }
+            }
+        }
+        if propose(session, state.version(), &made.changes).await?.is_some() {
+            return Ok((state.of_database(template), made));
+        }
+    }
+    Err(too_many_attempts())
+}
+
+/// A database as statements in it would see it.
+struct Seen {
+    view: SchemaView,
+    settings: SessionSettings,
+}
+
+impl Seen {
+    fn new(session: &SessionState, state: CatalogState) -> Self {
+        let view = SchemaView::of_database(Arc::new(state), session.coordinator.system_catalog);
+        let (types, routines) = (Arc::clone(view.state().user_types()), Arc::clone(view.routines()));
+        Self { view, settings: SessionSettings { types, routines, ..session.expression_settings() } }
+    }
+
+    fn of_transaction(session: &SessionState, database: Oid) -> Result<Self, Report> {
+        let changes = session.schema_changes.as_ref().ok_or_else(|| Report::internal("a database is copied outside of a transaction"))?;
+        Ok(Self::new(session, changes.state_of(database)?))
+    }
+}
+
+/// What indexes compute of rows is kept bound, to the types and functions of the template: it is bound again.
+async fn renew_indexes(session: &SessionState, made: &DatabaseCopy) -> Result<Seen, Report> {
+    for _ in 0..ATTEMPTS_MAX {
+        let version = session.coordinator.cache.current().version();
+        let seen = Seen::of_transaction(session, made.oid)?;
+        let state = seen.view.state();
+        let mut changes = Vec::new();
+        for index in state.indexes().filter(|index| index.computations().next().is_some()) {
+            let Some(table) = state.table(index.table) else { continue };
+            changes.push(Change::AlterIndex(bound_again(index, &table.columns, &seen.settings)?));
+        }
+        if changes.is_empty() || propose(session, version, &changes).await?.is_some() {
+            return Seen::of_transaction(session, made.oid);
+        }
+    }
+    Err(too_many_attempts())
+}
+
+async fn copy_rows(session: &mut SessionState, (source, old): (&Seen, Oid), (target, new): (&Seen, Oid)) -> Result<(), Report> {
+    let missing = || Report::internal("a table that is copied has gone");
+    let from = source.view.target_table(old, &source.settings)?.ok_or_else(missing)?;
+    let to = target.view.target_table(new, &target.settings)?.ok_or_else(missing)?;
+    let wait = session.lock_wait();
+    let mut pieces = RowBatches::new(&from);
+    loop {
+        let rows = pieces.next(session).await?;
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let mut writes = WriteSet::default();
+        for (key, row) in rows {
+            to.add_insert(&mut writes, key, &from.decode(&row)?)?;
+        }
+        // They reference what they have referenced in the template.
+        writes.take_events();
+        if session.write(to.version, &mut writes, wait).await?.is_some() {
+            return Err(Report::internal("a row of the template is there twice"));
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! CREATE TABLE … (LIKE other …): columns of another table, and what the options say of the rest.
+
+use std::sync::Arc;
+
+use catalog::objects::{Column, Enforcement, Generated, Index, Inheritance, Table};
+use catalog::privileges::{ObjectClass, Privileges};
+use common::datum::Datum;
+use common::error::Report;
+use common::sqlstate::SqlState;
+use schema::privileges::{allowed, denied, relation_kind};
+use sql::sequence_syntax::SequenceOptions;
+use sql::table_syntax::Like;
+
+use crate::definition::draft::{CheckDraft, TableDraft, UniqueDraft};
+use crate::lookup::columns::attnum;
+use crate::lookup::context::DdlContext;
+use crate::lookup::relations::missing_relation;
+use crate::sequence::OwnedSequence;
+
+/// What is taken over beside names, types and NOT NULL.
+#[derive(Clone, Copy, Default)]
+struct Included {
+    defaults: bool,
+    constraints: bool,
+    identity: bool,
+    generated: bool,
+    indexes: bool,
+}
+
+impl Included {
+    fn of(options: &[(bool, String)]) -> Result<Self, Report> {
+        let mut included = Self::default();
+        for (including, what) in options {
+            let on = *including;
+            match what.as_str() {
+                "defaults" => included.defaults = on,
+                "constraints" => included.constraints = on,
+                "identity" => included.identity = on,
+                "generated" => included.generated = on,
+                "indexes" => included.indexes = on,
+                "all" => included = Self { defaults: on, constraints: on, identity: on, generated: on, indexes: on },
+                "comments" | "compression" | "statistics" | "storage" => {}
+                other => return Err(Report::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{other}\""))),
+            }
+        }
+        Ok(included)
+    }
+}
+
+/// Adds the other table's columns to a table.
+pub(crate) fn expand(draft: &mut TableDraft, like: &Like, around: &DdlContext) -> Result<(), Report> {
+    let other = around.table(&like.table)?.ok_or_else(|| missing_relation(&like.table))?;
+    let included = Included::of(&like.options)?;
+    if allowed(&around.state, around.settings.role, ObjectClass::Table, other.oid, Privileges::SELECT).is_empty() {
+        return Err(denied(relation_kind(&around.state, other.oid), &other.name));
+    }
+    for column in other.visible_columns() {
+        let copy = copied(draft, column, &other, included, around)?;
+        if draft.columns.iter().any(|c| c.name == copy.name) {
+            return Err(Report::new(SqlState::DUPLICATE_COLUMN, format!("column \"{}\" specified more than once", copy.name)));
+        }
+        draft.columns.push(copy);
+    }
+    if included.constraints {
+        draft.checks.extend(other.checks.iter().map(|check| CheckDraft {
+            name: Some(check.name.clone()),
+            expression: check.expression.clone(),
+            no_inherit: check.no_inherit,
+            ..CheckDraft::default()
+        }));
+    }
+    if included.indexes {
+        take_indexes(draft, &other, around);
+    }
+    Ok(())
+}
+
+/// Adds keys and indexes after the model of another table's.
+pub(crate) fn take_indexes(draft: &mut TableDraft, other: &Arc<Table>, around: &DdlContext) {
+    let of_constraint = |index: &Index| other.uniques.iter().any(|u| u.enforced_by == Enforcement::Index(index.oid));
+    let indexes = around.state.indexes_of(other).filter(|index| !of_constraint(index));
+    draft.indexes.extend(indexes.map(|index| (Arc::clone(other), Arc::clone(index))));
+    for unique in &other.uniques {
+        let columns = unique.columns.iter().filter_map(|a| other.column(*a)).map(|c| c.name.clone()).collect();
+        let nulls_not_distinct = match unique.enforced_by {
+            Enforcement::Index(index) => around.state.index(index).is_some_and(|index| index.nulls_not_distinct),
+            Enforcement::TableKey => false,
+        };
+        let timing = other.timing_of(unique);
+        draft.uniques.push(UniqueDraft {
+            name: None,
+            is_primary: unique.is_primary,
+            columns,
+            nulls_not_distinct,
+            timing,
+            ..UniqueDraft::default()
+        });
+    }
+}
+
+fn copied(draft: &mut TableDraft, column: &Column, other: &Table, included: Included, around: &DdlContext) -> Result<Column, Report> {
+    let mut copy = Column {
+        attnum: attnum(draft.columns.len())?,
+        default: None,
+        generated: None,
+        missing: Datum::Null,
+        inheritance: Inheritance::default(),
+        ..column.clone()
+    };
+    match column.generated {
+        Some(Generated::Stored) if included.generated => {
+            copy.generated = column.generated;
+            copy.default.clone_from(&column.default);
+        }
+        Some(generated) if generated.is_identity() && included.identity => {
+            let owned = |s: &&Arc<catalog::objects::Sequence>| s.owner.is_some_and(|o| o.attnum == column.attnum);
+            let options = around.state.sequences_of(other.oid).find(owned).map(|s| SequenceOptions {
+                increment: Some(s.increment),
+                min: Some(Some(s.min)),
+                max: Some(Some(s.max)),
+                start: Some(s.start),
+                cache: Some(s.cache),
+                cycle: Some(s.cycle),
+                ..SequenceOptions::default()
+            });
+            copy.generated = Some(generated);
+            draft.sequences.push(OwnedSequence {
+                column: column.name.clone(),
+                ty: column.ty,
+                options: options.unwrap_or_default(),
+                is_identity: true,
+            });
+        }
+        None if included.defaults => copy.default.clone_from(&column.default),
+        Some(_) | None => {}
+    }
+    Ok(copy)
+}

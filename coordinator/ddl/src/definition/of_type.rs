@@ -1,0 +1,59 @@
+//! The columns that CREATE TABLE … OF takes from a composite type.
+
+use catalog::objects::{Column, Inheritance};
+use common::composites::RowDefinition;
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::sqlstate::SqlState;
+use schema::names::folded;
+use sql::bind::type_name::named_type;
+use sqlparser::ast::{ColumnDef, DataType};
+
+use crate::definition::draft::TableDraft;
+use crate::lookup::columns::attnum;
+use crate::lookup::context::DdlContext;
+
+impl TableDraft {
+    /// Adds the columns of a composite type.
+    pub(crate) fn add_type(&mut self, name: &DataType, around: &DdlContext) -> Result<(), Report> {
+        let of = composite_type(around, name)?;
+        self.of_type = Some(of.oid);
+        for (_, attribute) in of.visible() {
+            self.columns.push(Column {
+                attnum: attnum(self.columns.len())?,
+                name: attribute.name.clone(),
+                ty: attribute.ty,
+                not_null: false,
+                default: None,
+                missing: Datum::Null,
+                dropped: false,
+                hidden: false,
+                domain: attribute.domain,
+                generated: None,
+                collation: None,
+                inheritance: Inheritance::default(),
+            });
+        }
+        Ok(())
+    }
+
+    /// Adds the constraints of a column that a type gave the table.
+    pub(crate) fn add_options(&mut self, tree: &ColumnDef, table: &str, around: &DdlContext) -> Result<(), Report> {
+        let name = folded(&tree.name);
+        let missing = || Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
+        let at = self.columns.iter().position(|column| column.name == name).ok_or_else(missing)?;
+        let mut column = self.columns[at].clone();
+        for option in &tree.options {
+            self.column_option(&mut column, option, table, around)?;
+        }
+        self.columns[at] = column;
+        Ok(())
+    }
+}
+
+/// The definition of a type that CREATE TYPE … AS made.
+pub(crate) fn composite_type(around: &DdlContext, name: &DataType) -> Result<&'static RowDefinition, Report> {
+    let named = named_type(name, &around.settings).map_err(|e| e.report())?;
+    let of = named.ty.row_definition().filter(|of| named.ty.alias.is_none() && around.state.user_type(of.oid).is_some());
+    of.ok_or_else(|| Report::new(SqlState::WRONG_OBJECT_TYPE, format!("type {} is not a composite type", named.ty.plain_name())))
+}

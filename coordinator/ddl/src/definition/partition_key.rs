@@ -1,0 +1,78 @@
+//! The key of a declaratively partitioned table, and the rule that its unique keys must include it.
+
+use catalog::objects::{Generated, IndexColumn, Table, UniqueConstraint};
+use catalog::partitions::{PartitionKey, PartitionStrategy};
+use common::error::Report;
+use common::sqlstate::SqlState;
+use sql::partition_clause::{Method, PartitionClause};
+
+use crate::definition::draft::UniqueDraft;
+
+/// The key that a clause declares; `None` for one that says how Partita is to cut the table.
+pub(crate) fn partition_key(
+    clause: Option<&PartitionClause>,
+    options: &[(String, String)],
+    table: &Table,
+) -> Result<Option<PartitionKey>, Report> {
+    let Some(clause) = clause else { return Ok(None) };
+    let cuts = |name: &str| matches!(name, "partitions" | "colocate_with" | "policy");
+    let is_list = clause.method == Method::List;
+    if !is_list && (!clause.splits.is_empty() || options.iter().any(|(name, _)| cuts(name))) {
+        return Ok(None);
+    }
+    let strategy = match clause.method {
+        Method::List => PartitionStrategy::List,
+        Method::Range => PartitionStrategy::Range,
+        Method::Hash => PartitionStrategy::Hash,
+    };
+    if is_list && clause.columns.len() > 1 {
+        return Err(invalid_partitioning("cannot use \"list\" partition strategy with more than one column"));
+    }
+    let missing =
+        |name: &String| Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" named in partition key does not exist"));
+    let columns = clause.columns.iter().map(|name| match table.column_named(name) {
+        Some(column) if column.generated == Some(Generated::Stored) => {
+            Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, "cannot use generated column in partition key")
+                .with_detail(format!("Column \"{name}\" is a generated column.")))
+        }
+        column => column.map(|column| column.attnum).ok_or_else(|| missing(name)),
+    });
+    let key = PartitionKey { strategy, columns: columns.collect::<Result<_, _>>()?, is_divided: is_list };
+    refuse_keys(table, &key)?;
+    Ok(Some(key))
+}
+
+/// What each partition must know by itself: keys without a column of the partition key would need all of them.
+pub(crate) fn refuse_keys(table: &Table, key: &PartitionKey) -> Result<(), Report> {
+    let names = |unique: &UniqueConstraint| -> Vec<String> {
+        unique.columns.iter().filter_map(|attnum| table.column(*attnum)).map(|column| column.name.clone()).collect()
+    };
+    table.uniques.iter().try_for_each(|unique| refuse_key(table, key, unique.is_primary, &names(unique)))
+}
+
+/// 0A000 for a key that lacks a column of the partition key.
+fn refuse_key(table: &Table, key: &PartitionKey, is_primary: bool, columns: &[String]) -> Result<(), Report> {
+    let mut parts = key.columns.iter().filter_map(|attnum| table.column(*attnum));
+    let Some(column) = parts.find(|column| !columns.contains(&column.name)) else { return Ok(()) };
+    let kind = if is_primary { "PRIMARY KEY" } else { "UNIQUE" };
+    let detail =
+        format!("{kind} constraint on table \"{}\" lacks column \"{}\" which is part of the partition key.", table.name, column.name);
+    let message = "unique constraint on partitioned table must include all partitioning columns";
+    Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))
+}
+
+/// 0A000 for a unique index that lacks a column of the partition key, or has what is computed.
+pub(crate) fn refuse_unique_index(table: &Table, columns: &[IndexColumn]) -> Result<(), Report> {
+    let Some(key) = &table.partition_key else { return Ok(()) };
+    let plain = columns.iter().filter(|column| column.expression.is_none()).filter_map(|column| table.column(column.attnum));
+    refuse_key(table, key, false, &plain.map(|column| column.name.clone()).collect::<Vec<_>>())
+}
+
+/// 0A000 for a new key of a partitioned table that its partitions cannot keep each by itself.
+pub(crate) fn refuse_new_key(table: &Table, new: &UniqueDraft) -> Result<(), Report> {
+    table.partition_key.as_ref().map_or(Ok(()), |key| refuse_key(table, key, new.is_primary, &new.columns))
+}
+
+pub(crate) fn invalid_partitioning(message: impl Into<String>) -> Report {
+    Report::new(SqlState::INVALID_TABLE_DEFINITION, message)
+}

@@ -1,0 +1,535 @@
+//! Builds the catalog objects of a table or index from its draft: ids, names, keys and partitions.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use catalog::objects::{
+    Check, Column, Enforcement, Index, IndexColumn, IndexScope, IndexState, Inheritance, Maintenance, PartitionMap, PartitionMethod,
+    PartitionPolicy, Partitioning, RowComputation, Sequence, Table, UniqueConstraint,
+};
+use catalog::placement;
+use catalog::state::CatalogState;
+use catalog::triggers::Trigger;
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use common::types::{Scalar, SqlType};
+use functions::context::SessionSettings;
+use partition::hash::buckets_for;
+use partition::key::{KeyColumn, KeySchema};
+use schema::storage_parameters::{IndexShape, colocation};
+use sql::partition_clause::{Method, PartitionClause};
+use sql::pinning::pinned_text;
+
+use crate::change::ids::Ids;
+use crate::definition::draft::{CheckDraft, TableDraft, UniqueDraft};
+use crate::definition::split_points::{hash_lowers, partition_columns, range_lowers};
+use crate::definition::storage_parameters::index_placement;
+use crate::expression::defaults::check_generated;
+use crate::expression::index_expression::{bound_again, index_column_name};
+use crate::expression::stored_expression;
+use crate::lookup::collation_names::refuse_loose_key;
+use crate::lookup::columns::attnum;
+use crate::lookup::context::DdlContext;
+use crate::lookup::new_names::{constraint_names, generated_name, is_name_taken};
+use crate::sequence::{self, OwnedSequence};
+
+/// The name of the hidden row id of tables without a primary key.
+const ROW_ID: &str = "\u{1}row_id";
+
+/// How a relation is to be cut, from the clause and the options.
+#[derive(Debug, Default)]
+pub(crate) struct PartitionOptions<'a> {
+    pub(crate) clause: Option<&'a PartitionClause>,
+    pub(crate) partitions: Option<u32>,
+    pub(crate) buckets: Option<u32>,
+    /// The first columns of the key, where split points need more than the partition columns.
+    pub(crate) key_columns: Vec<String>,
+    pub(crate) policy: Option<PartitionPolicy>,
+    pub(crate) colocate_with: Option<Arc<Table>>,
+}
+
+/// A table ready to be proposed, with its indexes and maps.
+#[derive(Debug)]
+pub(crate) struct NewTable {
+    pub(crate) table: Table,
+    pub(crate) indexes: Vec<Index>,
+    pub(crate) maps: Vec<PartitionMap>,
+    pub(crate) sequences: Vec<Sequence>,
+}
+
+/// What makes one table out of a draft.
+pub(crate) struct TableBuilder<'a> {
+    pub(crate) state: &'a CatalogState,
+    pub(crate) settings: &'a SessionSettings,
+    pub(crate) schema: Oid,
+    pub(crate) name: &'a str,
+    pub(crate) ids: &'a mut Ids,
+    pub(crate) wish: PartitionOptions<'a>,
+    /// Names that constraints of this statement have taken.
+    pub(crate) taken: Vec<String>,
+}
+
+impl<'a> TableBuilder<'a> {
+    /// What adds to a table that is there.
+    pub(crate) fn of(around: &'a DdlContext, table: &'a Table, ids: &'a mut Ids) -> Self {
+        Self {
+            state: &around.state,
+            settings: &around.settings,
+            schema: table.schema,
+            name: &table.name,
+            ids,
+            wish: PartitionOptions::default(),
+            taken: Vec::new(),
+        }
+    }
+
+    /// The table with its indexes and maps.
+    pub(crate) fn define(mut self, mut draft: TableDraft, options: Vec<(String, String)>) -> Result<NewTable, Report> {
+        if draft.uniques.iter().filter(|u| u.is_primary).count() > 1 {
+            let message = format!("multiple primary keys for table \"{}\" are not allowed", self.name);
+            return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+        let oid = self.ids.oid()?;
+        let storage = self.ids.relation()?;
+        let key = draft.uniques.iter().find(|u| u.is_primary);
+        let is_kept_by_it = key.is_some_and(|key| key.timing.is_none());
+        let primary = key.map(|key| attnums(&draft.columns, &key.columns, true)).transpose()?;
+        for attnum in primary.iter().flatten() {
+            draft.columns[usize::try_from(attnum - 1).unwrap_or(0)].not_null = true;
+        }
+        let primary = primary.filter(|_| is_kept_by_it);
+        let (partitioning, lowers) = self.partitioning(&mut draft, primary.as_deref())?;
+        let map = match &self.wish.colocate_with {
+            Some(other) => {
+                let map = self.colocated_map(other, &partitioning, &lowers)?;
+                placement::colocate(&map, storage, self.ids.run(map.partitions.len())?)
+            }
+            None => placement::place(self.state, storage, &lowers, self.ids.run(lowers.len())?)?,
+        };
+        let mut table = Table {
+            oid,
+            schema: self.schema,
+            name: self.name.to_owned(),
+            storage,
+            columns: draft.columns,
+            partitioning,
+            colocated_with: self.wish.colocate_with.as_ref().map(|other| colocation::root(self.state, other)),
+            checks: Vec::new(),
+            uniques: Vec::new(),
+            indexes: Vec::new(),
+            options,
+            foreign_keys: Vec::new(),
+            on_commit: None,
+            of_type: None,
+            materialized: None,
+            triggers: Vec::new(),
+            parents: Vec::new(),
+            partition_key: None,
+            partition_bound: None,
+        };
+        check_generated(&mut table.columns, |_| true, self.settings)?;
+        let sequences = draft.sequences.iter().map(|owned| self.owned_sequence(&mut table, owned)).collect::<Result<_, _>>()?;
+        for check in std::mem::take(&mut draft.checks) {
+            let check = self.check(&table, check)?;
+            table.checks.push(check);
+        }
+        let mut new = NewTable { table, indexes: Vec::new(), maps: vec![map], sequences };
+        for unique in std::mem::take(&mut draft.uniques) {
+            self.unique(&mut new, unique, IndexState::Ready)?;
+        }
+        for (from, index) in &draft.indexes {
+            let draft = copied_index(index, from, &new.table, &mut self)?;
+            let (index, map) = self.index(&new.table, draft)?;
+            new.table.indexes.push(index.oid);
+            new.indexes.push(index);
+            new.maps.extend(map);
+        }
+        for draft in &draft.foreign_keys {
+            let key = self.foreign_key(&new, draft)?;
+            new.table.foreign_keys.push(key);
+        }
+        Ok(new)
+    }
+
+    /// How the table is keyed and where it is cut.
+    fn partitioning(&mut self, draft: &mut TableDraft, primary: Option<&[i16]>) -> Result<(Partitioning, Vec<Bytes>), Report> {
+        let clause = self.wish.clause;
+        let named = clause.map(|c| partition_columns(&draft.columns, &c.columns)).transpose()?;
+        let columns = match (named, primary, &self.wish.colocate_with) {
+            (Some(named), ..) => named,
+            (None, Some(primary), Some(other)) => primary.iter().copied().take(other.partitioning.columns.len()).collect(),
+            (None, Some(primary), None) => primary.to_vec(),
+            (None, None, _) => Vec::new(),
+        };
+        let mut key_columns = columns.clone();
+        for attnum in partition_columns(&draft.columns, &self.wish.key_columns)?.iter().chain(primary.unwrap_or_default()) {
+            if !key_columns.contains(attnum) {
+                key_columns.push(*attnum);
+            }
+        }
+        if primary.is_none() {
+            let row_id = attnum(draft.columns.len())?;
+            draft.columns.push(self::row_id(row_id));
+            key_columns.push(row_id);
+        }
+        let columns = if columns.is_empty() { key_columns.clone() } else { columns };
+        let method = match clause.map(|c| c.method) {
+            Some(Method::Range) => PartitionMethod::Range,
+            Some(Method::Hash | Method::List) | None => PartitionMethod::Hash,
+        };
+        let hashed = if method == PartitionMethod::Hash { columns.len() } else { 0 };
+        let buckets = match &self.wish.colocate_with {
+            Some(other) => other.partitioning.key.hash_buckets,
+            None if let Some(buckets) = self.wish.buckets => buckets,
+            // Where nobody asks for partitions there is one bucket, and so the rows are in the order of their key.
+            None if clause.is_none() && self.wish.partitions.is_none() => 1,
+            None => buckets_for(self.wish.partitions.unwrap_or(1)),
+        };
+        let key = key_schema(&draft.columns, &key_columns, hashed, buckets)?;
+        let lowers = match (&method, clause) {
+            (PartitionMethod::Range, Some(clause)) => {
+                let names: Vec<String> = key_columns.iter().map(|a| draft.columns[schema::target_table::place(*a)].name.clone()).collect();
+                range_lowers(&key, &names, &clause.splits, self.settings)?
+            }
+            _ => hash_lowers(self.wish.partitions.unwrap_or(1)),
+        };
+        let fixed = self.wish.partitions.is_some() || clause.is_some();
+        let policy = self.wish.policy.unwrap_or(if fixed { PartitionPolicy::Fixed } else { PartitionPolicy::Dynamic });
+        Ok((Partitioning { method, policy, columns, key_columns, key }, lowers))
+    }
+
+    fn colocated_map(&self, other: &Table, partitioning: &Partitioning, lowers: &[Bytes]) -> Result<Arc<PartitionMap>, Report> {
+        let theirs = &other.partitioning;
+        let types =
+            |p: &Partitioning| -> Vec<SqlType> { p.key.columns.iter().take(p.columns.len()).map(|c| c.ty.without_typmod()).collect() };
+        if types(theirs) != types(partitioning) || theirs.method != partitioning.method {
+            return Err(Report::new(
+                SqlState::INVALID_TABLE_DEFINITION,
+                format!("cannot colocate \"{}\" with \"{}\"", self.name, other.name),
+            )
+            .with_detail(format!(
+                "Colocated tables are partitioned by the same method and by columns of the same types: \"{}\" {}, \"{}\" {}.",
+                self.name,
+                shape(partitioning),
+                other.name,
+                shape(theirs)
+            )));
+        }
+        let map = self.state.partition_map(other.storage).ok_or_else(|| Report::internal("a table has no partition map"))?;
+        let has_splits = self.wish.clause.is_some_and(|clause| !clause.splits.is_empty());
+        if has_splits && !map.partitions.iter().map(|partition| &partition.lower).eq(lowers) {
+            let message = format!("cannot colocate \"{}\" with \"{}\"", self.name, other.name);
+            return Err(
+                Report::new(SqlState::INVALID_TABLE_DEFINITION, message).with_detail("Colocated tables have the same split points.")
+            );
+        }
+        Ok(map)
+    }
+
+    /// A name for a constraint or index: the one that was given, or one of PostgreSQL's making.
+    pub(crate) fn constraint_name(&mut self, given: Option<String>, columns: &[&str], suffix: &str) -> String {
+        if let Some(name) = given {
+            self.taken.push(name.clone());
+            return name;
+        }
+        let columns = columns.join("_");
+        let mut name = generated_name(self.name, &columns, suffix);
+        let mut number = 0;
+        while self.taken.contains(&name) || is_name_taken(self.state, self.schema, &name) {
+            number += 1;
+            name = generated_name(self.name, &columns, &format!("{suffix}{number}"));
+        }
+        self.taken.push(name.clone());
+        name
+    }
+
+    /// The sequence of a serial or identity column, which asks it from now on.
+    pub(crate) fn owned_sequence(&mut self, table: &mut Table, owned: &OwnedSequence) -> Result<Sequence, Report> {
+        let given = owned.options.name.as_ref().map(schema::names::split_name).transpose()?;
+        let name = self.constraint_name(given.map(|(_, name)| name), &[&owned.column], "seq");
+        let oid = self.ids.oid()?;
+        let column = table.columns.iter_mut().find(|c| c.name == owned.column && !c.dropped);
+        let column = column.ok_or_else(|| Report::internal("the column of a sequence has gone"))?;
+        column.default = Some(sequence::next_value(oid));
+        let attnum = column.attnum;
+        owned.make(oid, name, table, attnum)
+    }
+
+    /// A CHECK constraint over the table's columns.
+    pub(crate) fn check(&mut self, table: &Table, draft: CheckDraft) -> Result<Check, Report> {
+        let CheckDraft { name, expression, no_inherit, not_valid, inheritance } = draft;
+        let columns: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
+        sql::bind_check(&expression, &columns, self.settings).map_err(|e| e.report())?;
+        let meaning = |text: &str, settings: &SessionSettings| sql::bind_check(text, &columns, settings).ok().map(|bound| bound.expr);
+        let expression = pinned_text(&expression, self.settings, meaning)?;
+        // A check of one column has the column in its name.
+        let named = stored_expression::column_names(&expression)?;
+        let used: Vec<&str> =
+            columns.iter().map(|(name, ..)| name.as_str()).filter(|name| named.iter().any(|named| named == name)).collect();
+        let only = if used.len() == 1 { used } else { Vec::new() };
+        let is_taken = |name: &String| self.taken.contains(name) || constraint_names(table).any(|taken| taken == name);
+        if let Some(name) = name.as_ref().filter(|name| is_taken(name)) {
+            let message = if self.taken.contains(name) {
+                format!("check constraint \"{name}\" already exists")
+            } else {
+                format!("constraint \"{name}\" for relation \"{}\" already exists", table.name)
+            };
+            return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
+        }
+        self.taken.extend(table.checks.iter().map(|c| c.name.clone()));
+        let name = self.constraint_name(name, &only, "check");
+        Ok(Check { oid: self.ids.oid()?, name, expression, not_valid, no_inherit, inheritance })
+    }
+
+    /// A key or uniqueness constraint, enforced by the table's own key, a local index, or a synchronous global one.
+    pub(crate) fn unique(&mut self, new: &mut NewTable, draft: UniqueDraft, state: IndexState) -> Result<(), Report> {
+        let columns = attnums(&new.table.columns, &draft.columns, draft.is_primary)?;
+        let shown: Vec<&str> = if draft.is_primary { Vec::new() } else { draft.columns.iter().map(String::as_str).collect() };
+        let suffix = if draft.is_primary { "pkey" } else { "key" };
+        if let Some(name) = draft.name.as_ref().filter(|name| *name == self.name || is_name_taken(self.state, self.schema, name)) {
+            return Err(Report::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
+        }
+        let name = self.constraint_name(draft.name, &shown, suffix);
+        let oid = self.ids.oid()?;
+        let partitioning = &new.table.partitioning;
+        let is_key = draft.timing.is_none()
+            && sorted(&columns) == sorted(&partitioning.key_columns)
+            && columns.iter().all(|a| new.table.column(*a).is_some_and(|c| c.not_null))
+            && !new.table.uniques.iter().any(|u| u.enforced_by == Enforcement::TableKey);
+        let enforced_by = if is_key {
+            Enforcement::TableKey
+        } else {
+            let plain: Vec<IndexColumn> = columns.iter().map(|a| IndexColumn::plain(*a)).collect();
+            let shape = IndexShape { columns: &plain, unique: true, has_entries: true };
+            let placement = index_placement(&new.table, shape, None, &draft.parameters)?;
+            let included = |name: &String| new.table.column_named(name).map(|c| c.attnum).ok_or_else(|| missing_key_column(name));
+            let (index, map) = self.index(
+                &new.table,
+                IndexDraft {
+                    name: name.clone(),
+                    columns: plain,
+                    include: draft.include.iter().map(included).collect::<Result<_, _>>()?,
+                    unique: draft.timing.is_none(),
+                    local: placement.local,
+                    maintenance: placement.maintenance,
+                    partitions: placement.partitions,
+                    clause: placement.clause.as_ref(),
+                    state,
+                    options: draft.parameters,
+                    predicate: None,
+                    nulls_not_distinct: draft.nulls_not_distinct,
+                    method: None,
+                },
+            )?;
+            new.table.indexes.push(index.oid);
+            let by = Enforcement::Index(index.oid);
+            new.indexes.push(index);
+            new.maps.extend(map);
+            by
+        };
+        new.table.uniques.push(UniqueConstraint { oid, name, is_primary: draft.is_primary, columns, enforced_by });
+        new.table.triggers.extend(draft.timing.map(|timing| Trigger::of_key(oid, timing)));
+        Ok(())
+    }
+
+    /// An index with its map, if it has one of its own.
+    pub(crate) fn index(&mut self, table: &Table, draft: IndexDraft<'_>) -> Result<(Index, Option<PartitionMap>), Report> {
+        let mut key_columns = Vec::with_capacity(draft.columns.len());
+        let has_entries = Index::has_entries_by(draft.method.as_deref());
+        for column in draft.columns.iter().filter(|_| has_entries) {
+            let plain = match &column.expression {
+                Some(expression) => ordered(expression.ty)?,
+                None => key_column(&table.columns, column.attnum)?,
+            };
+            key_columns.push(KeyColumn { descending: column.descending, nulls_first: column.nulls_first, ..plain });
+        }
+        let key = KeySchema { columns: key_columns.clone(), hash_columns: 0, hash_buckets: 0 };
+        let storage = self.ids.relation()?;
+        let (scope, map) = if draft.local {
+            (IndexScope::Local, None)
+        } else {
+            let (partitioning, lowers) = self.index_partitioning(table, &draft, &key_columns)?;
+            let map = placement::place(self.state, storage, &lowers, self.ids.run(lowers.len())?)?;
+            (IndexScope::Global { partitioning, maintenance: draft.maintenance }, Some(map))
+        };
+        let index = Index {
+            oid: self.ids.oid()?,
+            schema: table.schema,
+            name: draft.name,
+            table: table.oid,
+            storage,
+            columns: draft.columns,
+            include: draft.include,
+            key,
+            unique: draft.unique,
+            scope,
+            state: draft.state,
+            options: draft.options,
+            predicate: draft.predicate,
+            nulls_not_distinct: draft.nulls_not_distinct,
+            method: draft.method,
+        };
+        Ok((index, map))
+    }
+
+    /// A global index is hashed on its columns, in as many partitions as its table, unless its clause says otherwise.
+    fn index_partitioning(
+        &self,
+        table: &Table,
+        draft: &IndexDraft<'_>,
+        columns: &[KeyColumn],
+    ) -> Result<(Partitioning, Vec<Bytes>), Report> {
+        let attnums: Vec<i16> = draft.columns.iter().map(|c| c.attnum).collect();
+        let count = self.state.partition_map(table.storage).map_or(1, |m| m.partitions.len());
+        let count = draft.partitions.unwrap_or_else(|| u32::try_from(count).unwrap_or(1));
+        let (method, hashed) = match draft.clause {
+            Some(clause) if clause.method == Method::Range => (PartitionMethod::Range, 0),
+            Some(clause) => {
+                let named = partition_columns(&table.columns, &clause.columns)?;
+                if !attnums.starts_with(&named) {
+                    return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, "an index is partitioned by its first columns"));
+                }
+                (PartitionMethod::Hash, named.len())
+            }
+            None => (PartitionMethod::Hash, attnums.len()),
+        };
+        let key = KeySchema { columns: columns.to_vec(), hash_columns: hashed, hash_buckets: buckets_for(count) };
+        let lowers = match draft.clause {
+            Some(clause) if method == PartitionMethod::Range => range_lowers(&key, &clause.columns, &clause.splits, self.settings)?,
+            _ => hash_lowers(count),
+        };
+        let partition_columns = if hashed > 0 { attnums[..hashed].to_vec() } else { attnums.clone() };
+        Ok((Partitioning { method, policy: PartitionPolicy::Fixed, columns: partition_columns, key_columns: attnums, key }, lowers))
+    }
+}
+
+/// How a relation is partitioned, in words.
+fn shape(partitioning: &Partitioning) -> String {
+    let method = match partitioning.method {
+        PartitionMethod::Hash => "HASH",
+        PartitionMethod::Range => "RANGE",
+    };
+    let types = partitioning.key.columns.iter().take(partitioning.columns.len()).map(|column| column.ty.without_typmod().to_string());
+    format!("by {method} ({})", types.collect::<Vec<_>>().join(", "))
+}
+
+/// An index as written.
+pub(crate) struct IndexDraft<'a> {
+    pub(crate) name: String,
+    pub(crate) columns: Vec<IndexColumn>,
+    pub(crate) include: Vec<i16>,
+    pub(crate) unique: bool,
+    pub(crate) local: bool,
+    pub(crate) maintenance: Maintenance,
+    pub(crate) partitions: Option<u32>,
+    pub(crate) clause: Option<&'a PartitionClause>,
+    pub(crate) state: IndexState,
+    pub(crate) options: Vec<(String, String)>,
+    pub(crate) predicate: Option<RowComputation>,
+    pub(crate) nulls_not_distinct: bool,
+    pub(crate) method: Option<String>,
+}
+
+pub(crate) fn sorted(attnums: &[i16]) -> Vec<i16> {
+    let mut sorted = attnums.to_vec();
+    sorted.sort_unstable();
+    sorted
+}
+
+/// The hidden row id of a table without a primary key.
+pub(crate) fn row_id(attnum: i16) -> Column {
+    Column {
+        attnum,
+        name: ROW_ID.to_owned(),
+        ty: Scalar::Int8.into(),
+        not_null: true,
+        default: None,
+        missing: Datum::Int8(0),
+        dropped: false,
+        hidden: true,
+        domain: None,
+        generated: None,
+        collation: None,
+        inheritance: Inheritance::default(),
+    }
+}
+
+fn missing_key_column(name: &str) -> Report {
+    Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" named in key does not exist"))
+}
+
+/// The attnums of named columns.
+pub(crate) fn attnums(columns: &[Column], names: &[String], is_primary: bool) -> Result<Vec<i16>, Report> {
+    let mut found: Vec<i16> = Vec::with_capacity(names.len());
+    for name in names {
+        let column = columns.iter().find(|c| c.name == *name && !c.dropped && !c.hidden).ok_or_else(|| missing_key_column(name))?;
+        refuse_loose_key(column.collation)?;
+        if found.contains(&column.attnum) {
+            return Err(Report::new(
+                SqlState::DUPLICATE_COLUMN,
+                format!("column \"{name}\" appears twice in {} constraint", if is_primary { "primary key" } else { "unique" }),
+            ));
+        }
+        found.push(column.attnum);
+    }
+    Ok(found)
+}
+
+pub(crate) fn key_column(columns: &[Column], attnum: i16) -> Result<KeyColumn, Report> {
+    let at = usize::try_from(attnum - 1).unwrap_or(0);
+    ordered(columns[at].ty)
+}
+
+/// A key column of a type, which must have an order.
+pub(crate) fn ordered(ty: SqlType) -> Result<KeyColumn, Report> {
+    let column = KeyColumn::ascending(ty);
+    if column.is_ordered() {
+        Ok(column)
+    } else {
+        let message = format!("data type {} has no default operator class for access method \"btree\"", ty.without_typmod());
+        Err(Report::new(SqlState::UNDEFINED_OBJECT, message)
+            .with_hint("You must specify an operator class for the index or define a default operator class for the data type."))
+    }
+}
+
+/// A key over these columns, the first `hashed` of them hashed into `buckets`.
+pub(crate) fn key_schema(columns: &[Column], attnums: &[i16], hashed: usize, buckets: u32) -> Result<KeySchema, Report> {
+    let columns: Result<Vec<KeyColumn>, Report> = attnums.iter().map(|a| key_column(columns, *a)).collect();
+    Ok(KeySchema { columns: columns?, hash_columns: hashed, hash_buckets: buckets })
+}
+
+/// The same index over a table that has copies of the columns.
+fn copied_index<'a>(index: &Index, from: &Table, to: &Table, builder: &mut TableBuilder<'_>) -> Result<IndexDraft<'a>, Report> {
+    let place = |attnum: i16| {
+        let name = from.column(attnum).map(|column| column.name.as_str()).unwrap_or_default();
+        let copy = to.column_named(name).map(|column| column.attnum);
+        copy.ok_or_else(|| Report::internal(format!("column \"{name}\" was not copied")))
+    };
+    let mut copy = bound_again(index, &to.columns, builder.settings)?;
+    let mut plain = copy.columns.iter_mut().filter(|column| column.expression.is_none());
+    plain.try_for_each(|column| place(column.attnum).map(|attnum| column.attnum = attnum))?;
+    let shown: Vec<String> = copy.columns.iter().filter_map(|column| index_column_name(to, column)).collect();
+    let name = builder.constraint_name(None, &shown.iter().map(String::as_str).collect::<Vec<_>>(), "idx");
+    let has_partition_columns = to.partitioning.columns.iter().all(|a| copy.columns.iter().any(|c| c.attnum == *a));
+    let maintenance = match &index.scope {
+        IndexScope::Local => Maintenance::Sync,
+        IndexScope::Global { maintenance, .. } => *maintenance,
+    };
+    Ok(IndexDraft {
+        name,
+        include: index.include.iter().map(|attnum| place(*attnum)).collect::<Result<_, _>>()?,
+        unique: index.unique,
+        local: matches!(index.scope, IndexScope::Local) && (!index.unique || has_partition_columns),
+        maintenance,
+        partitions: None,
+        clause: None,
+        state: IndexState::Ready,
+        options: copy.options,
+        columns: copy.columns,
+        predicate: copy.predicate,
+        nulls_not_distinct: index.nulls_not_distinct,
+        method: copy.method,
+    })
+}

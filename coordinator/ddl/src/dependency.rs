@@ -1,0 +1,9 @@
+//! What depends on an object: the reason that DROP fails without CASCADE, and the changes that it makes with CASCADE.
+//!
+//! There is one file for each kind of object that others depend on: relations, columns, unique keys, routines and types.
+
+pub(crate) mod column_dependents;
+pub(crate) mod key_dependents;
+pub(crate) mod relation_dependents;
+pub(crate) mod routine_dependents;
+pub(crate) mod type_dependents;

@@ -1,0 +1,274 @@
+//! What depends on a user-defined function or operator.
+//!
+//! Views, defaults, checks, indexes, domains and trigger conditions call it in stored text, which names it by oid ([`sql::pinning`]).
+//! Operators, casts, aggregates and triggers refer to the function that implements them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use catalog::changes::Change;
+use catalog::objects::{Generated, Table};
+use catalog::operators::{CastMethod, Operator};
+use catalog::roles::RoleChange;
+use catalog::routines::Routine;
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use common::user_types::{UserType, UserTypeKind};
+use executor::session::SessionState;
+use sql::pinning::uses;
+
+use crate::dependency::column_dependents::drop_plain_column;
+use crate::dependency::relation_dependents::{drop_view_change, views_reading};
+use crate::lookup::context::DdlContext;
+use crate::lookup::descriptions::{cascades_to, describe_cast, describe_policy, describe_relation, operator_signature, routine_signature};
+
+/// Something that goes with a function.
+enum Caller {
+    Default(Arc<Table>, i16),
+    /// A generated column.
+    Column(Arc<Table>, i16),
+    Check(Arc<Table>, Oid),
+    Trigger(Arc<Table>, Oid),
+    Index(Oid),
+    Policy(Oid),
+    View(Oid),
+    Type(Arc<UserType>),
+    /// Of a domain.
+    TypeCheck(Arc<UserType>, Oid),
+}
+
+/// What is called, as its callers name it.
+pub(crate) struct Called {
+    pub(crate) oid: Oid,
+    /// As messages name it: `function f(integer)`.
+    pub(crate) described: String,
+}
+
+/// What goes with functions and operators, in the order in which it was made.
+#[derive(Default)]
+pub(crate) struct Removals {
+    /// What was made when, what messages say of it, and what depends on it in turn.
+    found: Vec<(Oid, Vec<(String, String)>)>,
+    tables: BTreeMap<Oid, Table>,
+    types: BTreeMap<Oid, UserType>,
+    changes: Vec<Change>,
+}
+
+impl Removals {
+    /// Something that has its changes already: its name, and what it depends on.
+    pub(crate) fn add(&mut self, oid: Oid, name: String, on: &str, changes: Vec<Change>) {
+        self.found.push((oid, vec![(name, on.to_owned())]));
+        self.changes.extend(changes);
+    }
+
+    /// What calls something; behind `made`, where that is an operator that goes with its function.
+    pub(crate) fn add_callers(&mut self, around: &DdlContext, called: &Called, made: Option<Oid>) -> Result<(), Report> {
+        let mut callers = callers(around, called.oid);
+        callers.sort_by_key(|(oid, ..)| *oid);
+        for (oid, name, caller) in callers {
+            let is_known = |lines: &[(String, String)]| lines.iter().any(|(known, _)| *known == name);
+            if self.found.iter().any(|(_, lines)| is_known(lines)) {
+                continue;
+            }
+            let mut lines = vec![(name, called.described.clone())];
+            if let Caller::View(view) = &caller {
+                for dependent in views_reading(&around.state, *view) {
+                    lines.push((describe_relation(around, dependent.view.oid), describe_relation(around, dependent.of)));
+                    self.changes.push(drop_view_change(&around.state, dependent.view.oid));
+                }
+            }
+            self.remove(around, caller)?;
+            match self.found.iter_mut().find(|(known, _)| Some(*known) == made) {
+                Some((_, behind)) => behind.extend(lines),
+                None => self.found.push((oid, lines)),
+            }
+        }
+        Ok(())
+    }
+
+    /// A trigger that calls the function.
+    pub(crate) fn add_trigger(&mut self, table: &Arc<Table>, trigger: Oid, name: String, on: &str) {
+        self.found.push((trigger, vec![(name, on.to_owned())]));
+        self.table(table).triggers.retain(|own| own.oid != trigger);
+    }
+
+    fn table(&mut self, table: &Arc<Table>) -> &mut Table {
+        self.tables.entry(table.oid).or_insert_with(|| Table::clone(table))
+    }
+
+    fn remove(&mut self, around: &DdlContext, caller: Caller) -> Result<(), Report> {
+        match caller {
+            Caller::Default(table, attnum) => {
+                let columns = &mut self.table(&table).columns;
+                columns.iter_mut().filter(|column| column.attnum == attnum).for_each(|column| column.default = None);
+            }
+            Caller::Column(table, attnum) => {
+                let more = drop_plain_column(self.table(&table), attnum, around)?;
+                self.changes.extend(more);
+            }
+            Caller::Check(table, check) => self.table(&table).checks.retain(|own| own.oid != check),
+            Caller::Trigger(table, trigger) => self.table(&table).triggers.retain(|own| own.oid != trigger),
+            Caller::Index(index) => self.changes.push(Change::DropIndex(index)),
+            Caller::Policy(policy) => self.changes.push(RoleChange::DropPolicy(policy).into()),
+            Caller::View(view) => self.changes.push(drop_view_change(&around.state, view)),
+            Caller::TypeCheck(ty, check) => {
+                let ty = self.types.entry(ty.oid).or_insert_with(|| UserType::clone(&ty));
+                if let UserTypeKind::Domain(domain) = &mut ty.kind {
+                    domain.checks.retain(|own| own.oid != check);
+                }
+            }
+            Caller::Type(ty) => {
+                self.changes.extend(around.dependents(&ty, &[]).dropped(around)?);
+                self.changes.push(Change::DropType(ty.oid));
+            }
+        }
+        Ok(())
+    }
+
+    /// The changes that drop it all, unless it stays without CASCADE.
+    pub(crate) fn decided(self, session: &mut SessionState, what: &str, cascade: bool) -> Result<Vec<Change>, Report> {
+        if self.found.is_empty() {
+            return Ok(self.into_changes());
+        }
+        if !cascade {
+            let message = format!("cannot drop {what} because other objects depend on it");
+            return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(self.lines().join("\n"))
+                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        }
+        session.notices.push(cascades_to(&self.names()));
+        Ok(self.into_changes())
+    }
+
+    fn sorted(&self) -> Vec<&(String, String)> {
+        let mut found: Vec<_> = self.found.iter().collect();
+        found.sort_by_key(|(oid, _)| *oid);
+        found.into_iter().flat_map(|(_, lines)| lines).collect()
+    }
+
+    /// What depends on what.
+    fn lines(&self) -> Vec<String> {
+        self.sorted().into_iter().map(|(name, on)| format!("{name} depends on {on}")).collect()
+    }
+
+    /// As notices name it.
+    fn names(&self) -> Vec<String> {
+        self.sorted().into_iter().map(|(name, _)| name.clone()).collect()
+    }
+
+    /// The changes that drop it, each once.
+    fn into_changes(self) -> Vec<Change> {
+        let altered = self.tables.into_values().map(Change::AlterTable).chain(self.types.into_values().map(Change::AlterType));
+        let mut changes: Vec<Change> = Vec::with_capacity(self.changes.len());
+        for change in self.changes.into_iter().chain(altered) {
+            if !changes.contains(&change) {
+                changes.push(change);
+            }
+        }
+        changes
+    }
+}
+
+type Found = Vec<(Oid, String, Caller)>;
+
+/// The definitions that call something.
+fn callers(around: &DdlContext, called: Oid) -> Found {
+    let state = &around.state;
+    let mut found = Vec::new();
+    for table in state.tables_mentioning(called) {
+        match &table.materialized {
+            Some(view) if uses(&view.query.text, called) => {
+                found.push((table.oid, describe_relation(around, table.oid), Caller::View(table.oid)));
+            }
+            Some(_) => {}
+            None => of_table(around, table, called, &mut found),
+        }
+    }
+    for view in state.views_mentioning(called).filter(|view| uses(&view.query.text, called)) {
+        found.push((view.oid, describe_relation(around, view.oid), Caller::View(view.oid)));
+    }
+    for policy in
+        state.policies_mentioning(called).filter(|policy| policy.using.iter().chain(&policy.check).any(|query| uses(&query.text, called)))
+    {
+        found.push((policy.oid, describe_policy(around, policy), Caller::Policy(policy.oid)));
+    }
+    for ty in state.types_mentioning(called) {
+        let Some(domain) = ty.domain() else { continue };
+        if domain.default.as_ref().is_some_and(|text| uses(text, called)) {
+            found.push((ty.oid, format!("type {}", ty.value_type().plain_name()), Caller::Type(Arc::clone(ty))));
+            continue;
+        }
+        let checks = domain.checks.iter().filter(|check| uses(&check.expression, called));
+        found.extend(checks.map(|check| (check.oid, format!("constraint {}", check.name), Caller::TypeCheck(Arc::clone(ty), check.oid))));
+    }
+    found
+}
+
+fn of_table(around: &DdlContext, table: &Arc<Table>, called: Oid, found: &mut Found) {
+    let name = describe_relation(around, table.oid);
+    for column in table.visible_columns().filter(|column| column.default.as_ref().is_some_and(|text| uses(text, called))) {
+        if column.generated == Some(Generated::Stored) {
+            found.push((table.oid, format!("column {} of {name}", column.name), Caller::Column(Arc::clone(table), column.attnum)));
+        } else {
+            let what = format!("default value for column {} of {name}", column.name);
+            found.push((table.oid, what, Caller::Default(Arc::clone(table), column.attnum)));
+        }
+    }
+    for check in table.checks.iter().filter(|check| uses(&check.expression, called)) {
+        found.push((check.oid, format!("constraint {} on {name}", check.name), Caller::Check(Arc::clone(table), check.oid)));
+    }
+    for index in around.state.indexes_of(table) {
+        let mut parts = index.columns.iter().filter_map(|column| column.expression.as_ref()).chain(&index.predicate);
+        if parts.any(|part| uses(&part.text, called)) {
+            found.push((index.oid, format!("index {}", index.name), Caller::Index(index.oid)));
+        }
+    }
+    for trigger in table.triggers.iter().filter(|trigger| trigger.condition.as_ref().is_some_and(|text| uses(text, called))) {
+        found.push((trigger.oid, format!("trigger {} on {name}", trigger.name), Caller::Trigger(Arc::clone(table), trigger.oid)));
+    }
+}
+
+/// The triggers that call a function, with their tables.
+pub(crate) fn triggers_calling(around: &DdlContext, function: Oid) -> Vec<(Arc<Table>, Oid, String)> {
+    let of_table = |table: &Arc<Table>| -> Vec<(Arc<Table>, Oid, String)> {
+        let calling = table.triggers.iter().filter(|trigger| trigger.function == function);
+        calling.map(|trigger| (Arc::clone(table), trigger.oid, trigger.name.clone())).collect()
+    };
+    around.state.tables_mentioning(function).flat_map(of_table).collect()
+}
+
+/// What is made of a function: each with its name in messages, and the change that drops it.
+pub(crate) fn objects_built_on(around: &DdlContext, routine: Oid) -> Vec<(Oid, String, Vec<Change>)> {
+    let mut found: Vec<(Oid, String, Vec<Change>)> = Vec::new();
+    for operator in around.state.operators().filter(|operator| operator.function.as_ref().is_some_and(|function| function.oid == routine)) {
+        found.push((operator.oid, format!("operator {}", operator_signature(around, operator)), drop_operator_changes(around, operator)));
+    }
+    for cast in around.state.casts().filter(|cast| cast.method == CastMethod::Function(routine)) {
+        found.push((cast.oid, describe_cast(cast), vec![Change::DropCast(cast.oid)]));
+    }
+    for aggregate in aggregates_using(around, routine) {
+        found.push((aggregate.oid, format!("function {}", routine_signature(aggregate)), vec![Change::DropRoutine(aggregate.oid)]));
+    }
+    found
+}
+
+/// The aggregates that call a function.
+fn aggregates_using(around: &DdlContext, function: Oid) -> impl Iterator<Item = &Arc<Routine>> {
+    around.state.routines_mentioning(function).filter(move |routine| {
+        let steps = routine.aggregate.iter().flat_map(|aggregate| std::iter::once(&aggregate.transition).chain(&aggregate.last));
+        steps.into_iter().any(|step| step.oid == function)
+    })
+}
+
+pub(crate) fn drop_operator_changes(around: &DdlContext, operator: &Operator) -> Vec<Change> {
+    // Nobody speaks of it any more.
+    let speaks = |other: &&Arc<Operator>| other.oid != operator.oid && [other.commutator, other.negator].contains(&Some(operator.oid));
+    let without = |other: &Arc<Operator>| {
+        let kept = |partner: Option<Oid>| partner.filter(|partner| *partner != operator.oid);
+        Change::PutOperator(Operator { commutator: kept(other.commutator), negator: kept(other.negator), ..Operator::clone(other) })
+    };
+    let mut changes: Vec<Change> = around.state.operators().filter(speaks).map(without).collect();
+    changes.push(Change::DropOperator(operator.oid));
+    changes
+}

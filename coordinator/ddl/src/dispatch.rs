@@ -1,0 +1,147 @@
+//! The entry points: they open a transaction if there is none, check permissions, lock names, and call the module for the object.
+//!
+//! The statements that apply to many kinds of object are here too: `drop`, `drop_owned`, `alter_relation` and `rename`. `error_positions` adds
+//! the position in the statement to an error.
+
+use std::sync::Arc;
+
+use common::error::Report;
+use executor::constraints::set_constraints;
+use executor::prepared::Prepared;
+use executor::result::StatementResult;
+use executor::session::SessionState;
+use schema::names::folded;
+use sql::domain_syntax::domain_name;
+use sql::object_syntax::ObjectStatement;
+use sql::parse::ParsedStatement;
+use sql::role_syntax::RoleStatement;
+use sqlparser::ast::Statement;
+
+use crate::change::name_locks;
+use crate::change::transaction::end_alone;
+use crate::database::schemas::{create_schema_with, rename_schema};
+use crate::dispatch::drop_owned::drop_objects;
+use crate::index::create_index;
+use crate::permissions::statement_checks;
+use crate::role::roles;
+use crate::table::{create_table, statistics, truncate};
+use crate::user_type::{collations, composites, domains, type_statements};
+use crate::view::{materialized, views};
+use crate::{comment, sequence, trigger};
+
+mod alter_relation;
+mod drop;
+mod drop_owned;
+mod error_positions;
+mod rename;
+
+/// Runs a schema change; `None` when the statement is something else.
+pub async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>, tree: &Statement) -> Result<Option<StatementResult>, Report> {
+    let is_ddl = matches!(
+        tree,
+        Statement::CreateTable(_)
+            | Statement::CreateIndex(_)
+            | Statement::CreateView(_)
+            | Statement::Comment { .. }
+            | Statement::CreateSchema { .. }
+            | Statement::Drop { .. }
+            | Statement::Truncate(_)
+            | Statement::CreateType { .. }
+            | Statement::AlterType(_)
+            | Statement::DropDomain(_)
+            | Statement::CreateCollation(_)
+    );
+    if !is_ddl {
+        return Ok(None);
+    }
+    if let Statement::Truncate(truncate) = tree {
+        statement_checks::of_statement(session, prepared, tree)?;
+        let is_alone = session.open_block(true);
+        let done = truncate::truncate(session, truncate, is_alone).await;
+        return end_alone(session, is_alone, done).await.map(Some);
+    }
+    let is_online = matches!(tree, Statement::CreateIndex(_));
+    let is_alone = !is_online && session.open_block(true);
+    let begun = session.begin_schema_changes().await;
+    // It concerns all rows that there are now, whatever the transaction sees.
+    let snapshot = if is_online { session.transaction.exchange_snapshot(None) } else { None };
+    let done = match begun {
+        Ok(()) => execute_open(session, prepared, tree).await,
+        Err(error) => Err(error),
+    };
+    let has_query = matches!(tree, Statement::CreateView(_)) || matches!(tree, Statement::CreateTable(create) if create.query.is_some());
+    let done = done.map_err(|error| if has_query { error } else { error_positions::located(error, &prepared.statement) });
+    if is_online {
+        session.transaction.exchange_snapshot(snapshot);
+    }
+    end_alone(session, is_alone, done).await.map(Some)
+}
+
+async fn execute_open(session: &mut SessionState, prepared: &Arc<Prepared>, tree: &Statement) -> Result<StatementResult, Report> {
+    statement_checks::of_statement(session, prepared, tree)?;
+    name_locks::of_statement(session, tree).await?;
+    let clause = prepared.statement.partitioning.clone();
+    Ok(match tree {
+        Statement::CreateTable(create) if let (Some(name), [column]) = (domain_name(&create.name), create.columns.as_slice()) => {
+            domains::create(session, &name, column).await?
+        }
+        Statement::CreateType { .. } | Statement::AlterType(_) => type_statements::execute(session, tree).await?,
+        Statement::CreateCollation(create) => collations::create(session, create).await?,
+        Statement::CreateTable(create) => Box::pin(create_table::execute(session, prepared, create, clause.as_deref())).await?,
+        Statement::CreateIndex(create) => Box::pin(create_index::execute(session, create, clause.as_deref())).await?,
+        Statement::Comment { .. } => comment::execute(session, tree).await?,
+        Statement::CreateView(create) if create.materialized => materialized::create(session, prepared, create).await?,
+        Statement::CreateView(create) => views::create(session, prepared, create).await?,
+        other => drop::execute(session, other).await?,
+    })
+}
+
+/// Runs a statement about an object that the parser does not know.
+pub async fn execute_object(
+    session: &mut SessionState,
+    parsed: &ParsedStatement,
+    statement: &ObjectStatement,
+) -> Result<StatementResult, Report> {
+    if let ObjectStatement::SetConstraints { names, deferred } = statement {
+        return set_constraints::set_constraints(session, names, *deferred).await;
+    }
+    let is_alone = session.open_block(true);
+    let done = execute_object_open(session, statement).await.map_err(|error| error_positions::located(error, parsed));
+    end_alone(session, is_alone, done).await
+}
+
+async fn execute_object_open(session: &mut SessionState, statement: &ObjectStatement) -> Result<StatementResult, Report> {
+    session.begin_schema_changes().await?;
+    statement_checks::of_object(session, statement)?;
+    name_locks::of_object(session, statement).await?;
+    match statement {
+        ObjectStatement::CreateSequence { temporary, if_not_exists, name, options } => {
+            sequence::create(session, *temporary, *if_not_exists, name, options).await
+        }
+        ObjectStatement::AlterSequence { if_exists, name, options } => sequence::alter(session, *if_exists, name, options).await,
+        ObjectStatement::AlterTable(alter) => {
+            // It concerns all rows that there are now, whatever the transaction sees.
+            let snapshot = session.transaction.exchange_snapshot(None);
+            let done = Box::pin(alter_relation::execute(session, alter)).await;
+            session.transaction.exchange_snapshot(snapshot);
+            done
+        }
+        ObjectStatement::RenameSchema { name, to } => rename_schema(session, &folded(name), &folded(to)).await,
+        ObjectStatement::SchemaWithElements { schema, elements } => create_schema_with(session, schema, elements).await,
+        ObjectStatement::SetConstraints { .. } => Err(Report::internal("SET CONSTRAINTS is no schema change")),
+        ObjectStatement::AlterAttributes { name, changes } => composites::alter(session, name, changes).await,
+        ObjectStatement::SetTypeSchema { name, schema } => type_statements::set_schema(session, name, &folded(schema)).await,
+        ObjectStatement::Role(statement) => {
+            if let RoleStatement::DropOwned { roles, cascade } = statement.as_ref() {
+                drop_objects(session, roles, *cascade).await?;
+            }
+            roles::execute(session, statement).await
+        }
+        ObjectStatement::Statistics(statement) => statistics::execute(session, statement).await,
+        ObjectStatement::Trigger(statement) => trigger::execute(session, statement).await,
+        ObjectStatement::Refresh { name, with_data } => materialized::refresh(session, name, *with_data).await,
+        ObjectStatement::CommentOnTrigger { .. }
+        | ObjectStatement::CommentOnPolicy { .. }
+        | ObjectStatement::CommentOnConstraint { .. } => comment::on_part(session, statement).await,
+    }
+}

@@ -1,0 +1,158 @@
+//! ALTER TABLE and its like for views, indexes, sequences and materialized views: which actions a relation has, and in which order they are carried out. What an
+//! action does to a table is in [`crate::table::alter_table`], and where tables inherit from each other in [`crate::table::alter_children`].
+
+use std::sync::Arc;
+
+use catalog::objects::Table;
+use common::error::Report;
+use common::sqlstate::SqlState;
+use executor::result::StatementResult;
+use executor::session::SessionState;
+use schema::names::{folded, split_name};
+use sql::alter_table_syntax::{AlterTable, TableAction};
+use sql::domain_syntax::domain_name;
+use sql::object_syntax::ObjectKind;
+use sql::role_syntax::OwnedObject;
+use sqlparser::ast::{AlterColumnOperation, AlterTableOperation, TableConstraint};
+
+use crate::change::table_locks::locked;
+use crate::change::transaction::refuse_pending;
+use crate::definition::ignored_options;
+use crate::dispatch::rename;
+use crate::index::partition_indexes;
+use crate::lookup::context::DdlContext;
+use crate::lookup::relations::{key_constraint, skipped_relation, unsupported_action, wrong_kind};
+use crate::role::{owners, roles};
+use crate::table::alter_children;
+use crate::user_type::domains;
+use crate::view::views;
+
+pub(super) async fn execute(session: &mut SessionState, alter: &AlterTable) -> Result<StatementResult, Report> {
+    if let Some(domain) = domain_name(&alter.name) {
+        return domains::alter(session, &domain, &alter.actions).await;
+    }
+    let (kind, if_exists, name) = (alter.kind, alter.if_exists, &alter.name);
+    match alter.actions.as_slice() {
+        [TableAction::Rename(to)] => rename::execute(session, kind, if_exists, name, &rename::To::Name(folded(to))).await?,
+        [TableAction::SetSchema(to)] => rename::execute(session, kind, if_exists, name, &rename::To::Schema(folded(to))).await?,
+        [TableAction::OwnerTo(to)] => {
+            let object = OwnedObject::Relation { kind, if_exists, name: name.clone() };
+            roles::work_through(session, 0, |work, _| owners::change(work, &object, to)).await?;
+        }
+        _ => change(session, alter).await?,
+    }
+    Ok(StatementResult::Command(format!("ALTER {}", kind.keyword())))
+}
+
+/// Actions that relations have or have not by their kind.
+async fn change(session: &mut SessionState, alter: &AlterTable) -> Result<(), Report> {
+    let (around, name) = (DdlContext::of(session), &alter.name);
+    let bare = split_name(name)?.1;
+    let must_be = |kinds: &[ObjectKind]| if kinds.contains(&alter.kind) { Ok(()) } else { Err(wrong_kind(name, alter.kind)) };
+    if let Some(table) = around.table(name)? {
+        must_be(if table.materialized.is_some() { &[ObjectKind::Table, ObjectKind::MaterializedView] } else { &[ObjectKind::Table] })?;
+        return of_table(session, alter, &table).await;
+    }
+    if around.view(name)?.is_some() {
+        must_be(&[ObjectKind::Table, ObjectKind::View])?;
+        for action in &alter.actions {
+            views::alter(session, name, action).await?;
+        }
+        return Ok(());
+    }
+    if around.index(name)?.is_some() || key_constraint(&around, name)?.is_some() {
+        must_be(&[ObjectKind::Table, ObjectKind::Index])?;
+        return alter.actions.iter().try_for_each(|action| match action {
+            TableAction::AttachPartition { partition, bound: None } => partition_indexes::attach(&around, name, partition),
+            TableAction::Options(_) | TableAction::Storage { .. } => ignored_options::check_index(&bare, action),
+            other => Err(unsupported_action(other, &bare, "indexes")),
+        });
+    }
+    if around.sequence(name)?.is_some() {
+        must_be(&[ObjectKind::Table, ObjectKind::Sequence])?;
+        return alter.actions.iter().try_for_each(|action| match action {
+            TableAction::Storage { words: "SET LOGGED" | "SET UNLOGGED", .. } => Ok(()),
+            other => Err(unsupported_action(other, &bare, "sequences")),
+        });
+    }
+    if let Some(ty) = around.user_type(name)?.filter(|ty| ty.rows().is_some() && around.state.user_type(ty.oid).is_some()) {
+        let message = format!("\"{}\" is a composite type", ty.name);
+        return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint("Use ALTER TYPE instead."));
+    }
+    if !alter.if_exists {
+        return Err(around.missing(name));
+    }
+    session.notices.push(skipped_relation(name));
+    Ok(())
+}
+
+async fn of_table(session: &mut SessionState, alter: &AlterTable, table: &Arc<Table>) -> Result<(), Report> {
+    let mut actions: Vec<&TableAction> = alter.actions.iter().collect();
+    actions.sort_by_key(|action| pass(action));
+    for action in &actions {
+        refuse_by_kind(table, action)?;
+    }
+    let renames = |action: &&TableAction| matches!(renamed(action), Some(AlterTableOperation::RenameColumn { .. }));
+    if !actions.iter().all(renames) {
+        refuse_pending(session, table, "ALTER TABLE")?;
+    }
+    locked(session, table.oid).await?;
+    for action in actions {
+        alter_children::action(session, table.oid, action, alter.only).await?;
+    }
+    Ok(())
+}
+
+fn renamed(action: &TableAction) -> Option<&AlterTableOperation> {
+    if let TableAction::Plain(operation) = action { Some(operation) } else { None }
+}
+
+/// Materialized views have what is said of their storage; the columns of a table that CREATE TABLE … OF made are its type's.
+fn refuse_by_kind(table: &Table, action: &TableAction) -> Result<(), Report> {
+    let is_kept = match action {
+        TableAction::Plain(operation) => matches!(operation.as_ref(), AlterTableOperation::RenameColumn { .. }),
+        TableAction::Storage { words, .. } => !matches!(*words, "SET LOGGED" | "SET UNLOGGED" | "SET WITHOUT OIDS"),
+        TableAction::OwnerTo(_) | TableAction::Options(_) => true,
+        _ => false,
+    };
+    if table.materialized.is_some() && !is_kept {
+        return Err(unsupported_action(action, &table.name, "materialized views"));
+    }
+    if matches!(action, TableAction::ForeignOptions(_)) {
+        return Err(unsupported_action(action, &table.name, "tables"));
+    }
+    let what = match action {
+        TableAction::SetType { .. } => "alter column type of",
+        TableAction::Plain(operation) => match operation.as_ref() {
+            AlterTableOperation::AddColumn { .. } => "add column to",
+            AlterTableOperation::DropColumn { .. } => "drop column from",
+            AlterTableOperation::RenameColumn { .. } => "rename column of",
+            _ => return Ok(()),
+        },
+        _ => return Ok(()),
+    };
+    match table.of_type {
+        Some(_) => Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot {what} typed table"))),
+        None => Ok(()),
+    }
+}
+
+/// When an action's turn is among those of its statement, as in PostgreSQL: what goes goes before what comes, and what is new may refer to what has changed.
+fn pass(action: &TableAction) -> u8 {
+    match action {
+        TableAction::DropIdentity { .. } | TableAction::DropExpression { .. } => 0,
+        TableAction::SetType { .. } => 1,
+        TableAction::AddIdentity { .. } => 5,
+        TableAction::Plain(operation) => match operation.as_ref() {
+            AlterTableOperation::DropColumn { .. }
+            | AlterTableOperation::DropConstraint { .. }
+            | AlterTableOperation::AlterColumn { op: AlterColumnOperation::DropDefault | AlterColumnOperation::DropNotNull, .. } => 0,
+            AlterTableOperation::AddColumn { .. } => 2,
+            AlterTableOperation::AlterColumn { op: AlterColumnOperation::SetNotNull, .. } => 3,
+            AlterTableOperation::AddConstraint { constraint: TableConstraint::PrimaryKey(_) | TableConstraint::Unique(_), .. } => 4,
+            AlterTableOperation::AddConstraint { .. } | AlterTableOperation::AlterColumn { .. } => 5,
+            _ => 6,
+        },
+        _ => 6,
+    }
+}

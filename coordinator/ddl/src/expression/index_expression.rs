@@ -1,0 +1,191 @@
+//! What an index computes of rows: its expressions and its condition, from text to what the catalog keeps.
+
+use catalog::objects::{Column, Index, IndexColumn, RowComputation, Table};
+use common::error::{Report, SqlError};
+use common::sqlstate::SqlState;
+use functions::context::SessionSettings;
+use query::row_expression::is_volatile;
+use query::stored_expression;
+use sql::IndexPart;
+use sql::bind::collation::named_collation;
+use sql::pinning::pinned_text;
+use sqlparser::ast::{DataType, Expr};
+
+use crate::expression::stored_expression::renamed_in;
+use crate::lookup::context::DdlContext;
+
+/// One element of CREATE INDEX: a column, or an expression.
+pub(crate) fn element(
+    tree: &sqlparser::ast::IndexColumn,
+    table: &Table,
+    settings: &SessionSettings,
+    taken: &[String],
+    is_ordered: bool,
+) -> Result<IndexColumn, Report> {
+    let options = &tree.column.options;
+    let descending = matches!(options.sort, Some(sqlparser::ast::OrderBySort::Desc));
+    let (expression, collation) = match bare(&tree.column.expr) {
+        Expr::Collate { expr, collation } => (bare(expr), Some(named_collation(collation, settings).map_err(|e| e.report())?)),
+        other => (other, None),
+    };
+    let plain = IndexColumn {
+        attnum: 0,
+        descending,
+        nulls_first: options.nulls_first.unwrap_or(descending),
+        expression: None,
+        operator_class: tree
+            .operator_class
+            .as_ref()
+            .map(|name| if is_ordered { ordering_class(name) } else { bare_name(name) })
+            .transpose()?,
+        collation,
+    };
+    if let Expr::Identifier(ident) = expression {
+        let name = schema::names::folded(ident);
+        let missing = || Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
+        return Ok(IndexColumn { attnum: table.column_named(&name).ok_or_else(missing)?.attnum, ..plain });
+    }
+    let mut computation = computation(&expression.to_string(), &table.columns, IndexPart::Expression, settings)?;
+    computation.name = free_name(name_of(expression), taken);
+    Ok(IndexColumn { expression: Some(computation), ..plain })
+}
+
+/// The condition of a partial index.
+pub(crate) fn predicate(tree: &Expr, table: &Table, settings: &SessionSettings) -> Result<RowComputation, Report> {
+    computation(&bare(tree).to_string(), &table.columns, IndexPart::Predicate, settings)
+}
+
+fn bare(expr: &Expr) -> &Expr {
+    match expr {
+        Expr::Nested(inner) => bare(inner),
+        other => other,
+    }
+}
+
+fn bare_name(name: &sqlparser::ast::ObjectName) -> Result<String, Report> {
+    schema::names::split_name(name).map(|(_, name)| name)
+}
+
+/// The name of an operator class of btree. None of them changes what an index can do: text is ordered by its bytes in any case.
+fn ordering_class(name: &sqlparser::ast::ObjectName) -> Result<String, Report> {
+    let name = bare_name(name)?;
+    let pattern = ["text_pattern_ops", "varchar_pattern_ops", "bpchar_pattern_ops", "name_pattern_ops"].contains(&name.as_str());
+    let base = name.strip_suffix("_ops").unwrap_or_default();
+    let known =
+        ["int2", "int4", "int8", "text", "varchar", "bpchar", "name", "bool", "bytea", "uuid", "date", "time", "timetz", "timestamp"];
+    let more = [
+        "timestamptz",
+        "numeric",
+        "float4",
+        "float8",
+        "interval",
+        "oid",
+        "inet",
+        "cidr",
+        "macaddr",
+        "bit",
+        "varbit",
+        "array",
+        "enum",
+        "jsonb",
+        "range",
+        "char",
+    ];
+    if pattern || known.contains(&base) || more.contains(&base) {
+        return Ok(name);
+    }
+    Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("operator class \"{name}\" does not exist for access method \"btree\"")))
+}
+
+/// How PostgreSQL names an index's column that is an expression.
+fn name_of(expr: &Expr) -> String {
+    match bare(expr) {
+        Expr::Function(call) => {
+            call.name.0.last().and_then(|part| part.as_ident()).map(schema::names::folded).unwrap_or_else(|| "expr".into())
+        }
+        Expr::Identifier(ident) => schema::names::folded(ident),
+        Expr::Cast { expr, data_type, .. } => match name_of(expr) {
+            name if name == "expr" => type_name(data_type),
+            name => name,
+        },
+        Expr::Case { .. } => "case".to_owned(),
+        Expr::Substring { .. } => "substring".to_owned(),
+        Expr::Extract { .. } => "extract".to_owned(),
+        Expr::Trim { .. } => "btrim".to_owned(),
+        _ => "expr".to_owned(),
+    }
+}
+
+fn type_name(ty: &DataType) -> String {
+    let text = ty.to_string().to_lowercase();
+    text.split(['(', ' ']).next().unwrap_or("expr").to_owned()
+}
+
+fn free_name(name: String, taken: &[String]) -> String {
+    let numbered = (1..).map(|number| format!("{name}{number}"));
+    std::iter::once(name.clone()).chain(numbered).find(|name| !taken.contains(name)).unwrap_or(name)
+}
+
+/// Binds an expression over the stored row.
+fn computation(text: &str, columns: &[Column], part: IndexPart, settings: &SessionSettings) -> Result<RowComputation, Report> {
+    // What has no name cannot be named.
+    let name = |column: &Column| if column.dropped || column.hidden { format!("\u{1}{}", column.attnum) } else { column.name.clone() };
+    let stored: Vec<_> = columns.iter().map(|column| (name(column), column.ty, column.collation)).collect();
+    let bound = sql::bind_index_part(text, &stored, part, settings).map_err(|e| e.report())?;
+    if is_volatile(&bound.expr)? {
+        let message = format!("functions in {} must be marked IMMUTABLE", part.singular());
+        return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+    }
+    let meaning = |text: &str, settings: &SessionSettings| sql::bind_index_part(text, &stored, part, settings).ok().map(|bound| bound.expr);
+    let text = pinned_text(text, settings, meaning)?;
+    Ok(RowComputation { name: String::new(), text, ty: bound.ty, code: stored_expression::encode(&bound.expr)? })
+}
+
+/// The index over other columns at the same places: of other types, or with other names in the texts.
+pub(crate) fn bound_again(index: &Index, columns: &[Column], settings: &SessionSettings) -> Result<Index, Report> {
+    let (mut new, reader) = (index.clone(), settings.for_definition());
+    for expression in new.columns.iter_mut().filter_map(|column| column.expression.as_mut()) {
+        let fresh = computation(&expression.text, columns, IndexPart::Expression, &reader)?;
+        (expression.ty, expression.code) = (fresh.ty, fresh.code);
+    }
+    if let Some(predicate) = &mut new.predicate {
+        predicate.code = computation(&predicate.text, columns, IndexPart::Predicate, &reader)?.code;
+    }
+    Ok(new)
+}
+
+/// Whether an index computes something of a column.
+pub(crate) fn reads(index: &Index, column: &Column) -> Result<bool, Report> {
+    let place = schema::target_table::place(column.attnum);
+    for computation in index.computations() {
+        if stored_expression::places(&stored_expression::decode(&computation.code)?).contains(&place) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The indexes of a table that compute something of a column, with the column's new name in their texts.
+pub(crate) fn with_new_name(around: &DdlContext, table: &Table, column: &Column, new: &str) -> Result<Vec<Index>, Report> {
+    let mut changed = Vec::new();
+    for index in around.state.indexes_of(table) {
+        if !reads(index, column)? {
+            continue;
+        }
+        let mut index = Index::clone(index);
+        let expressions = index.columns.iter_mut().filter_map(|c| c.expression.as_mut());
+        for computation in expressions.chain(index.predicate.as_mut()) {
+            computation.text = renamed_in(&computation.text, &column.name, new)?;
+        }
+        changed.push(index);
+    }
+    Ok(changed)
+}
+
+/// The name of an index's column.
+pub(crate) fn index_column_name(table: &Table, column: &IndexColumn) -> Option<String> {
+    match &column.expression {
+        Some(expression) => Some(expression.name.clone()),
+        None => table.column(column.attnum).map(|c| c.name.clone()),
+    }
+}

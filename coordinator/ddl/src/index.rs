@@ -1,0 +1,9 @@
+//! Building indexes.
+//!
+//! `create_index` describes the steps of a build, which `reindex` repeats for a copy. `transactional_build` writes the entries inside the open
+//! transaction when nobody else can write the table. `partition_indexes` relates the indexes of a partitioned table to those of its partitions.
+
+pub(crate) mod create_index;
+pub(crate) mod partition_indexes;
+pub(crate) mod reindex;
+pub(crate) mod transactional_build;

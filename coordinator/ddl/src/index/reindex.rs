@@ -1,0 +1,177 @@
+//! REINDEX.
+//!
+//! A copy of each index is built from the table's rows in a new key space, as CREATE INDEX builds one. Then the two exchange their key spaces and the copy is
+//! dropped with the old entries, so the index keeps its oid, and readers use the old entries until then.
+//!
+//! Each table has a transaction of its own, unless a block is open, and writers wait for it. With CONCURRENTLY they go on and maintain both indexes; if the
+//! statement is cut off, the copy stays as `name_ccnew` and can be dropped. A primary key by which the rows are stored has no entries to rebuild.
+
+use std::sync::Arc;
+
+use catalog::changes::Change;
+use catalog::objects::{Index, IndexState, Table};
+use catalog::placement;
+use catalog::state::CatalogState;
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use executor::session::{SessionState, temporary_tables};
+use executor::transaction_control::end_implicit;
+use rpc::worker_api::LockMode;
+use schema::built_in::lookup;
+use schema::names::{folded, split_name};
+use sql::maintenance_syntax::ReindexTarget;
+use sqlparser::ast::{Ident, ObjectName};
+
+use crate::change::ids::Ids;
+use crate::change::proposal::{propose_now, with_next_epochs};
+use crate::change::table_locks::locked_in;
+use crate::change::transaction::refuse_in_block;
+use crate::index::create_index::build;
+use crate::index::partition_indexes;
+use crate::lookup::context::DdlContext;
+use crate::lookup::new_names::{generated_name, is_name_taken};
+use crate::lookup::relations::{Relation, find_relation, key_constraint, no_table};
+use crate::permissions::privileges::must_own;
+
+/// A table, and one of its indexes or all.
+type Work = (Oid, Option<Oid>);
+
+/// Rebuilds the indexes that a REINDEX names.
+pub(crate) async fn execute(session: &mut SessionState, target: &ReindexTarget, concurrently: bool) -> Result<(), Report> {
+    if concurrently {
+        refuse_in_block(session, "REINDEX CONCURRENTLY")?;
+    }
+    let around = DdlContext::of(session);
+    let work = match target {
+        ReindexTarget::Index(name) => of_index(session, &around, name)?,
+        ReindexTarget::Table(name) => of_table(session, &around, name)?,
+        ReindexTarget::Schema(name) => of_schema(session, &around, name)?,
+        ReindexTarget::Database(name) => {
+            check_database(session, &around, name, "REINDEX DATABASE")?;
+            all_tables(session, &around.state, None)
+        }
+        ReindexTarget::System(name) => {
+            check_database(session, &around, name, "REINDEX SYSTEM")?;
+            if concurrently {
+                return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot reindex system catalogs concurrently"));
+            }
+            Vec::new()
+        }
+    };
+    for (table, index) in work {
+        let is_alone = session.open_block(true);
+        // It concerns all rows that there are now, whatever the transaction sees.
+        let snapshot = session.transaction.exchange_snapshot(None);
+        let done = rebuild_table(session, table, index, concurrently).await;
+        session.transaction.exchange_snapshot(snapshot);
+        let ended = if is_alone { end_implicit(session, done.is_ok()).await } else { Ok(()) };
+        done.and(ended)?;
+    }
+    Ok(())
+}
+
+fn of_index(session: &SessionState, around: &DdlContext, name: &ObjectName) -> Result<Vec<Work>, Report> {
+    let (state, bare) = (&around.state, split_name(name)?.1);
+    let Some(index) = around.index(name)? else {
+        if let Some((table, _)) = key_constraint(around, name)? {
+            return must_own(state, session.role(), table.oid, "index", &bare).map(|()| Vec::new());
+        }
+        find_relation(around, name)?;
+        return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{bare}\" is not an index")));
+    };
+    must_own(state, session.role(), index.table, "index", &bare)?;
+    let parts = state.table(index.table).map(|table| partition_indexes::parts(around, &table, &index)).unwrap_or_default();
+    let indexes = std::iter::once(index).chain(parts.into_iter().filter_map(|part| state.index(part)));
+    Ok(indexes.map(|index| (index.table, Some(index.oid))).collect())
+}
+
+fn of_table(session: &mut SessionState, around: &DdlContext, name: &ObjectName) -> Result<Vec<Work>, Report> {
+    let (state, bare) = (&around.state, split_name(name)?.1);
+    let table = match find_relation(around, name)? {
+        Relation::Table(table) => table,
+        Relation::Catalog(oid) => return must_own(state, session.role(), oid, "table", &bare).map(|()| Vec::new()),
+        Relation::Other => return Err(no_table(&bare)),
+    };
+    must_own(state, session.role(), table.oid, "table", &bare)?;
+    if table.indexes.is_empty() && table.uniques.is_empty() && !table.is_divided() {
+        session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("table \"{bare}\" has no indexes to reindex")));
+    }
+    let partitions = if table.is_divided() { state.descendants(table.oid) } else { Vec::new() };
+    Ok(std::iter::once(table).chain(partitions).map(|table| (table.oid, None)).collect())
+}
+
+fn of_schema(session: &SessionState, around: &DdlContext, name: &Ident) -> Result<Vec<Work>, Report> {
+    refuse_in_block(session, "REINDEX SCHEMA")?;
+    let (state, name) = (&around.state, folded(name));
+    match state.schema_named(around.settings.schema_meant(&name)) {
+        Some(schema) => {
+            must_own(state, session.role(), schema.oid, "schema", &name)?;
+            Ok(all_tables(session, state, Some(schema.oid)))
+        }
+        None if lookup::schema_exists(&name) => Ok(Vec::new()),
+        None => Err(Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))),
+    }
+}
+
+fn check_database(session: &SessionState, around: &DdlContext, name: &Ident, command: &str) -> Result<(), Report> {
+    refuse_in_block(session, command)?;
+    let name = folded(name);
+    if *name != *around.settings.database {
+        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "can only reindex the currently open database"));
+    }
+    must_own(&around.state, session.role(), around.state.own_database(), "database", &name)
+}
+
+/// The tables with indexes in a schema or in the database, except the temporary ones of other sessions.
+fn all_tables(session: &SessionState, state: &CatalogState, schema: Option<Oid>) -> Vec<Work> {
+    let is_shared = |table: &Table| state.schema(table.schema).is_some_and(|schema| schema.owner.is_none());
+    let tables = state.tables().filter(|table| !table.indexes.is_empty() && schema.is_none_or(|schema| table.schema == schema));
+    tables.filter(|table| is_shared(table) || temporary_tables::is_own(session, table.oid)).map(|table| (table.oid, None)).collect()
+}
+
+async fn rebuild_table(session: &mut SessionState, table: Oid, only: Option<Oid>, concurrently: bool) -> Result<(), Report> {
+    if !concurrently {
+        session.begin_schema_changes().await?;
+    }
+    let mode = if concurrently { LockMode::ShareUpdateExclusive } else { LockMode::Share };
+    // A table that was dropped meanwhile has nothing to rebuild.
+    let Some(table) = locked_in(session, table, mode).await? else { return Ok(()) };
+    let state = session.state();
+    // The rows of a partitioned table are in its partitions, which have indexes of their own.
+    let is_wanted = |index: &Index| index.has_entries() && !table.is_divided() && only.is_none_or(|only| index.oid == only);
+    let wanted: Vec<Arc<Index>> = state.indexes_of(&table).filter(|index| is_wanted(index)).cloned().collect();
+    for index in wanted {
+        rebuild(session, &table, &index).await?;
+    }
+    Ok(())
+}
+
+async fn rebuild(session: &mut SessionState, table: &Table, old: &Index) -> Result<(), Report> {
+    let state = session.state();
+    let map = state.partition_map(old.storage);
+    let mut ids = Ids::take(session, 2 + map.as_ref().map_or(0, |map| map.partitions.len())).await?;
+    let (oid, storage) = (ids.oid()?, ids.relation()?);
+    let mut name = generated_name(&old.name, "", "ccnew");
+    if is_name_taken(&state, old.schema, &name) {
+        name = generated_name(&old.name, "", &format!("ccnew{oid}"));
+    }
+    let mut changes = vec![Change::CreateIndex(Index { oid, storage, name, state: IndexState::Building, ..old.clone() })];
+    if let Some(map) = map {
+        // The same split points, on the workers that are up.
+        let lowers: Vec<_> = map.partitions.iter().map(|partition| partition.lower.clone()).collect();
+        changes.push(Change::PutPartitionMap(placement::place(&state, storage, &lowers, ids.run(lowers.len())?)?));
+    }
+    changes.push(Change::PutPartitionMap(with_next_epochs(&state, table)?));
+    propose_now(session, &changes).await?;
+    let version = session.state().version();
+    build(session, version, oid).await?;
+    let state = session.state();
+    let mut changes = vec![Change::DropIndex(oid), Change::PutPartitionMap(with_next_epochs(&state, table)?)];
+    // DROP INDEX does not wait for the table's lock.
+    if let Some(now) = state.index(old.oid) {
+        let exchange = Change::ExchangeStorage { tables: (table.oid, table.oid), indexes: vec![(old.oid, oid)] };
+        changes.splice(0..0, [exchange, Change::AlterIndex(Index { storage, state: IndexState::Ready, ..Index::clone(&now) })]);
+    }
+    propose_now(session, &changes).await
+}

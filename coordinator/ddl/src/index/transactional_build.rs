@@ -1,0 +1,123 @@
+//! Writes the entries of a new index inside the open transaction, for a table that it has created or locked against other writers.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use catalog::objects::{Index, Table};
+use catalog::state::CatalogState;
+use common::error::Report;
+use common::sqlstate::SqlState;
+use executor::session::SessionState;
+use rpc::worker_api::{Precondition, RangeRequest, ReadAt};
+use schema::target_table::{SyncIndex, TargetTable};
+use schema::write_set::{Refusal, WriteSet};
+
+/// Rows that are read and written at a time.
+const ROWS_AT_ONCE: u32 = 2_000;
+
+/// A table's rows as the transaction sees them, piece by piece.
+pub(crate) struct RowBatches<'a> {
+    target: &'a TargetTable,
+    /// The partition that is read, and from which key on.
+    at: (usize, Option<Bytes>),
+}
+
+impl<'a> RowBatches<'a> {
+    /// From the first row.
+    pub(crate) fn new(target: &'a TargetTable) -> Self {
+        Self { target, at: (0, None) }
+    }
+
+    /// The next rows, by key; none at the end.
+    pub(crate) async fn next(&mut self, session: &SessionState) -> Result<Vec<(Bytes, Bytes)>, Report> {
+        while let Some(partition) = self.target.map.partitions.get(self.at.0) {
+            let range = self.target.bounds.range(self.at.0);
+            let request = RangeRequest {
+                context: session.reading(self.target.version, ReadAt::Newest).at_worker(partition.worker),
+                relation: self.target.table.storage,
+                partition: query::access::partition_ref(partition),
+                lo: self.at.1.take().unwrap_or(range.lo),
+                hi: range.hi,
+                reverse: false,
+                limit: ROWS_AT_ONCE,
+            };
+            let found = session.coordinator.worker(partition.worker)?.range(request).await?;
+            match found.rows.last() {
+                Some((last, _)) if found.more => {
+                    let mut next = last.to_vec();
+                    next.push(0);
+                    self.at.1 = Some(next.into());
+                }
+                _ => self.at = (self.at.0 + 1, None),
+            }
+            if !found.rows.is_empty() {
+                return Ok(found.rows.into_iter().map(|(key, row)| (key, row.row)).collect());
+            }
+        }
+        Ok(Vec::new())
+    }
+}
+
+/// Writes all rows of a table anew, so that they get their entries in a new index.
+pub(super) async fn write_again(session: &mut SessionState, state: &CatalogState, table: &Arc<Table>, index: &Index) -> Result<(), Report> {
+    let target = TargetTable::new(state, table, &session.expression_settings())?;
+    let wait = session.lock_wait();
+    let mut pieces = RowBatches::new(&target);
+    loop {
+        let rows = pieces.next(session).await?;
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let (mut removals, mut rows_again) = (WriteSet::default(), WriteSet::default());
+        for (key, row) in rows {
+            let stored = target.decode(&row)?;
+            target.add_delete(&mut removals, key.clone(), &stored, Precondition::None)?;
+            target.add_insert(&mut rows_again, key, &stored)?;
+        }
+        for writes in [&mut removals, &mut rows_again] {
+            // The rows stay what they were.
+            writes.take_events();
+            if let Some(refusal) = session.write(target.version, writes, wait).await? {
+                return Err(not_unique(session, state, &target, &refusal, &index.name));
+            }
+        }
+    }
+}
+
+/// Makes the entries of a new global index.
+pub(super) async fn write_entries(
+    session: &mut SessionState,
+    state: &CatalogState,
+    table: &Arc<Table>,
+    index: &Arc<Index>,
+) -> Result<(), Report> {
+    let target = TargetTable::new(state, table, &session.expression_settings())?;
+    let maker = SyncIndex::new(state, index, table)?;
+    let wait = session.lock_wait();
+    let mut pieces = RowBatches::new(&target);
+    loop {
+        let rows = pieces.next(session).await?;
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let mut writes = WriteSet::default();
+        for (key, row) in rows {
+            if let Some(entry) = maker.entry(&target.decode(&row)?, &key)? {
+                let precondition = entry.precondition();
+                writes.add(maker.destination(), entry.key, Some(entry.value), precondition);
+            }
+        }
+        if let Some(refusal) = session.write(target.version, &mut writes, wait).await? {
+            return Err(not_unique(session, state, &target, &refusal, &index.name));
+        }
+    }
+}
+
+/// The error of a key that is there twice.
+fn not_unique(session: &SessionState, state: &CatalogState, target: &TargetTable, refusal: &Refusal, name: &str) -> Report {
+    let detail = target.duplicate_error(refusal, state, session.settings.format()).and_then(|report| report.detail);
+    let mut report = Report::new(SqlState::UNIQUE_VIOLATION, format!("could not create unique index \"{name}\""));
+    report.detail = detail.map(|detail| detail.replace(" already exists.", " is duplicated."));
+    report.constraint = Some(name.to_owned());
+    report
+}

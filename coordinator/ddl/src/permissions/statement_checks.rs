@@ -1,0 +1,431 @@
+//! The permissions that each kind of statement needs. As in PostgreSQL, the objects that it names are checked before it runs.
+
+use catalog::objects::Table;
+use catalog::privileges::{Members, ObjectClass, Privileges};
+use catalog::roles::BOOTSTRAP;
+use catalog::routines::Routine;
+use catalog::state::CatalogState;
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use executor::prepared::Prepared;
+use executor::session::SessionState;
+use schema::names::split_name;
+use schema::privileges::{allowed, allowed_for_column, check_language, denied, relation_kind, routine_kind};
+use schema::settings::Settings;
+use sql::alter_table_syntax::{AlterTable, TableAction};
+use sql::domain_syntax::domain_name;
+use sql::object_syntax::ObjectStatement;
+use sql::operator_statements::{OperatorChange, OperatorSignature, OperatorStatement};
+use sql::routine_syntax::{RoutineChange, RoutineName, RoutineOption, RoutineStatement, RoutineWord};
+use sql::statistics_syntax::StatisticsStatement;
+use sql::trigger_syntax::TriggerStatement;
+use sqlparser::ast::{
+    AlterTableOperation, ColumnOption, CommentObject, ForeignKeyConstraint, ObjectName, ObjectType, Statement, TableConstraint,
+};
+
+use crate::lookup::context::DdlContext;
+use crate::lookup::descriptions::{plain_name, qualified_name};
+use crate::lookup::relations::key_constraint;
+use crate::lookup::signatures::{find_operator, find_routine, operator_schema};
+use crate::permissions::privileges::{may_create_in, may_create_schemas, must_own, not_owned};
+
+/// The current role among what a statement looks at.
+struct Checks<'a> {
+    around: DdlContext,
+    role: Oid,
+    settings: &'a Settings,
+}
+
+/// `None` for a superuser, whom nothing is refused.
+fn checks(session: &SessionState) -> Option<Checks<'_>> {
+    let role = session.role();
+    if role == BOOTSTRAP || session.state().is_superuser(role) {
+        return None;
+    }
+    Some(Checks { around: DdlContext::of(session), role, settings: &session.settings })
+}
+
+impl Checks<'_> {
+    fn state(&self) -> &CatalogState {
+        &self.around.state
+    }
+
+    /// Where something new shall go.
+    fn creates(&self, name: &ObjectName, is_temporary: bool) -> Result<(), Report> {
+        // What is wrong with the name is told by who makes the object.
+        let Ok((schema, _)) = self.around.new_name(name, is_temporary) else { return Ok(()) };
+        may_create_in(self.state(), self.role, schema.oid)
+    }
+
+    fn relation(&self, name: &ObjectName) -> Result<Option<Oid>, Report> {
+        if name.0.is_empty() { Ok(None) } else { self.around.named(name, CatalogState::relation_named) }
+    }
+
+    /// An object of a name that its owner alone may change.
+    fn changes(&self, name: &ObjectName) -> Result<(), Report> {
+        let bare = split_name(name)?.1;
+        let found = self.around.named(name, CatalogState::relation_named)?;
+        let Some(relation) = found else {
+            let Some((table, _)) = key_constraint(&self.around, name)? else { return Ok(()) };
+            return must_own(self.state(), self.role, table.oid, "index", &bare);
+        };
+        let owned = self.state().index(relation).map_or(relation, |index| index.table);
+        must_own(self.state(), self.role, owned, relation_kind(self.state(), relation), &bare)
+    }
+
+    /// Something that goes with its schema's owner's word too.
+    fn drops(&self, name: &ObjectName) -> Result<(), Report> {
+        let schema = match self.around.named(name, |state, schema, name| state.relation_named(schema, name).map(|_| schema.to_owned()))? {
+            Some(schema) => self.state().schema_named(&schema).map(|schema| schema.oid),
+            None => None,
+        };
+        match schema {
+            Some(schema) if self.state().has_rights_of(self.role, self.state().owner(schema)) => Ok(()),
+            _ => self.changes(name),
+        }
+    }
+
+    fn schema(&self, name: &str) -> Result<(), Report> {
+        let Some(schema) = self.state().schema_named(name) else { return Ok(()) };
+        must_own(self.state(), self.role, schema.oid, "schema", name)
+    }
+
+    /// Whether something goes with its schema's owner's word: dropping alone does.
+    fn owns_schema(&self, schema: Oid) -> bool {
+        self.state().has_rights_of(self.role, self.state().owner(schema))
+    }
+
+    fn ty(&self, name: &ObjectName, is_dropped: bool) -> Result<(), Report> {
+        let Some(ty) = self.around.user_type(name)? else { return Ok(()) };
+        if is_dropped && self.owns_schema(ty.schema) {
+            return Ok(());
+        }
+        let schema = self.state().schema(ty.schema);
+        let shown = schema.map_or_else(|| ty.name.to_string(), |schema| qualified_name(&self.around, schema, &ty.name));
+        must_own(self.state(), self.role, ty.oid, "type", &shown)
+    }
+
+    fn collation(&self, name: &ObjectName) -> Result<(), Report> {
+        let (schema, bare) = split_name(name)?;
+        let schemas: Vec<&str> = match &schema {
+            Some(schema) => vec![self.around.settings.schema_meant(schema)],
+            None => self.around.settings.relation_schemas().collect(),
+        };
+        let mut schemas = schemas.into_iter().filter_map(|schema| self.state().schema_named(schema));
+        let in_schema = |schema: Oid| self.state().collations().find(|known| (known.schema, &*known.name) == (schema, &*bare));
+        match schemas.find_map(|schema| in_schema(schema.oid)) {
+            Some(found) if !self.owns_schema(found.schema) => must_own(self.state(), self.role, found.oid, "collation", &plain_name(name)),
+            _ => Ok(()),
+        }
+    }
+
+    /// A relation that gets another name in its schema.
+    fn renames(&self, name: &ObjectName) -> Result<(), Report> {
+        self.changes(name)?;
+        let schema = self.around.named(name, |state, schema, name| {
+            state.relation_named(schema, name)?;
+            state.schema_named(schema).map(|schema| schema.oid)
+        })?;
+        schema.map_or(Ok(()), |schema| may_create_in(self.state(), self.role, schema))
+    }
+
+    /// Something that moves to another schema.
+    fn moves_to(&self, schema: &sqlparser::ast::Ident) -> Result<(), Report> {
+        // Whether there is one is told by who moves it.
+        let schema = self.state().schema_named(&schema::names::folded(schema));
+        schema.map_or(Ok(()), |schema| may_create_in(self.state(), self.role, schema.oid))
+    }
+
+    /// Whether a table may be used in a way.
+    fn uses(&self, table: &Table, wanted: Privileges) -> Result<(), Report> {
+        if !allowed(self.state(), self.role, ObjectClass::Table, table.oid, wanted).is_empty() {
+            return Ok(());
+        }
+        Err(denied(relation_kind(self.state(), table.oid), &table.name))
+    }
+
+    /// A table that a foreign key references, or the columns of it that the key is about.
+    fn references(&self, key: &ForeignKeyConstraint) -> Result<(), Report> {
+        let Some(table) = self.around.table(&key.foreign_table)? else { return Ok(()) };
+        self.uses(&table, Privileges::REFERENCES).or_else(|refused| {
+            let named =
+                key.referred_columns.iter().filter_map(|name| table.column_named(&schema::names::folded(name)).map(|column| column.attnum));
+            let of_key = || table.uniques.iter().find(|unique| unique.is_primary).map(|unique| unique.columns.clone());
+            let columns = if key.referred_columns.is_empty() { of_key().unwrap_or_default() } else { named.collect() };
+            let is_open =
+                |attnum: &i16| !allowed_for_column(self.state(), self.role, table.oid, *attnum, Privileges::REFERENCES).is_empty();
+            if !columns.is_empty() && columns.iter().all(is_open) { Ok(()) } else { Err(refused) }
+        })
+    }
+
+    fn statement(&self, tree: &Statement) -> Result<(), Report> {
+        match tree {
+            Statement::CreateTable(create) => {
+                self.creates(domain_name(&create.name).as_ref().unwrap_or(&create.name), create.temporary)?;
+                if let Some(parents) = &create.inherits {
+                    parents.iter().try_for_each(|parent| self.changes(parent))?;
+                }
+                if let Some(parent) = &create.partition_of {
+                    self.changes(parent)?;
+                }
+                let of_columns = create.columns.iter().flat_map(|column| &column.options).filter_map(|option| match &option.option {
+                    ColumnOption::ForeignKey(key) => Some(key),
+                    _ => None,
+                });
+                let of_table = create.constraints.iter().filter_map(referenced);
+                of_columns.chain(of_table).try_for_each(|key| self.references(key))
+            }
+            Statement::CreateIndex(create) => {
+                self.changes(&create.table_name)?;
+                let table = self.around.table(&create.table_name)?;
+                table.map_or(Ok(()), |table| may_create_in(self.state(), self.role, table.schema))
+            }
+            Statement::CreateView(create) => {
+                self.creates(&create.name, create.temporary)?;
+                // It takes the place of one that is there.
+                if create.or_replace && self.around.view(&create.name)?.is_some() { self.changes(&create.name) } else { Ok(()) }
+            }
+            Statement::Comment { object_type, object_name, .. } => self.comment(*object_type, object_name),
+            Statement::CreateSchema { .. } => may_create_schemas(self.state(), self.role, self.settings),
+            Statement::Drop { object_type, names, .. } => match object_type {
+                ObjectType::Schema => names.iter().try_for_each(|name| self.schema(&split_name(name)?.1)),
+                ObjectType::Type => names.iter().try_for_each(|name| self.ty(name, true)),
+                ObjectType::Collation => names.iter().try_for_each(|name| self.collation(name)),
+                _ => names.iter().try_for_each(|name| self.drops(name)),
+            },
+            Statement::DropDomain(drop) => self.ty(&drop.name, true),
+            Statement::Truncate(truncate) => {
+                for target in &truncate.table_names {
+                    if let Some(table) = self.around.table(&target.name)? {
+                        self.uses(&table, Privileges::TRUNCATE)?;
+                    }
+                }
+                Ok(())
+            }
+            Statement::CreateType { name, .. } => self.creates(name, false),
+            Statement::CreateCollation(create) => self.creates(&create.name, false),
+            Statement::AlterType(alter) => self.ty(&alter.name, false),
+            _ => Ok(()),
+        }
+    }
+
+    fn comment(&self, kind: CommentObject, name: &ObjectName) -> Result<(), Report> {
+        match kind {
+            CommentObject::Schema => self.schema(&split_name(name)?.1),
+            CommentObject::Type | CommentObject::Domain => self.ty(name, false),
+            CommentObject::Role | CommentObject::User => self.role_itself(&split_name(name)?.1),
+            CommentObject::Extension => Err(not_owned("extension", &split_name(name)?.1)),
+            CommentObject::Column => {
+                let mut relation = name.clone();
+                relation.0.pop();
+                let Some(oid) = self.relation(&relation)? else { return Ok(()) };
+                must_own(self.state(), self.role, oid, "relation", &split_name(&relation)?.1)
+            }
+            CommentObject::Database => Ok(()),
+            _ => self.changes(name),
+        }
+    }
+
+    /// Roles belong to those that may make such.
+    fn role_itself(&self, name: &str) -> Result<(), Report> {
+        let refused = |message: &str| Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        match self.state().role_named(name) {
+            Some(role) if role.attributes.superuser => refused("must be superuser"),
+            _ if self.state().role(self.role).is_some_and(|role| role.attributes.create_role) => Ok(()),
+            _ => refused("must have CREATEROLE privilege"),
+        }
+    }
+
+    fn object(&self, statement: &ObjectStatement) -> Result<(), Report> {
+        match statement {
+            ObjectStatement::CreateSequence { temporary, name, .. } => self.creates(name, *temporary),
+            ObjectStatement::RenameSchema { name, .. } => {
+                self.schema(&schema::names::folded(name))?;
+                may_create_schemas(self.state(), self.role, self.settings)
+            }
+            ObjectStatement::AlterTable(alter) => self.alters(alter),
+            ObjectStatement::AlterSequence { name, .. } | ObjectStatement::Refresh { name, .. } => self.changes(name),
+            ObjectStatement::CommentOnTrigger { table, .. } | ObjectStatement::CommentOnPolicy { table, .. } => self.changes(table),
+            ObjectStatement::AlterAttributes { name, .. } => self.ty(name, false),
+            ObjectStatement::SetTypeSchema { name, schema } => {
+                self.ty(name, false)?;
+                self.moves_to(schema)
+            }
+            ObjectStatement::SchemaWithElements { .. } => may_create_schemas(self.state(), self.role, self.settings),
+            ObjectStatement::Trigger(trigger) => self.trigger(trigger),
+            ObjectStatement::CommentOnConstraint { of_domain, name, .. } => {
+                if *of_domain {
+                    self.ty(name, false)
+                } else {
+                    self.changes(name)
+                }
+            }
+            ObjectStatement::Statistics(statement) => match statement.as_ref() {
+                StatisticsStatement::Create { table, .. } => self.changes(table),
+                _ => Ok(()),
+            },
+            ObjectStatement::SetConstraints { .. } | ObjectStatement::Role(_) => Ok(()),
+        }
+    }
+
+    fn alters(&self, alter: &AlterTable) -> Result<(), Report> {
+        match domain_name(&alter.name) {
+            Some(name) => self.ty(&name, false)?,
+            None if alter.actions.iter().any(|action| matches!(action, TableAction::Rename(_))) => self.renames(&alter.name)?,
+            // Who gives it away is asked for more.
+            None if matches!(alter.actions.as_slice(), [TableAction::OwnerTo(_)]) => {}
+            None => self.changes(&alter.name)?,
+        }
+        alter.actions.iter().try_for_each(|action| match action {
+            TableAction::Plain(operation) => match operation.as_ref() {
+                AlterTableOperation::AddConstraint { constraint, .. } => referenced(constraint).map_or(Ok(()), |key| self.references(key)),
+                AlterTableOperation::AddColumn { column_def, .. } => {
+                    column_def.options.iter().try_for_each(|option| match &option.option {
+                        ColumnOption::ForeignKey(key) => self.references(key),
+                        _ => Ok(()),
+                    })
+                }
+                _ => Ok(()),
+            },
+            TableAction::SetSchema(schema) => self.moves_to(schema),
+            TableAction::Inherit { parent, .. } => self.changes(parent),
+            TableAction::AttachPartition { partition, .. } | TableAction::DetachPartition { partition, .. } => self.changes(partition),
+            _ => Ok(()),
+        })
+    }
+
+    fn trigger(&self, trigger: &TriggerStatement) -> Result<(), Report> {
+        let (name, is_new) = match trigger {
+            TriggerStatement::Create(create) => (&create.table, true),
+            TriggerStatement::Drop { table, .. } | TriggerStatement::Rename { table, .. } => (table, false),
+        };
+        let bare = split_name(name)?.1;
+        let Some(relation) = self.around.named(name, CatalogState::relation_named)? else { return Ok(()) };
+        if !is_new {
+            return must_own(self.state(), self.role, relation, "relation", &bare);
+        }
+        if !allowed(self.state(), self.role, ObjectClass::Table, relation, Privileges::TRIGGER).is_empty() {
+            return Ok(());
+        }
+        Err(denied(relation_kind(self.state(), relation), &bare))
+    }
+
+    fn operator(&self, wanted: &OperatorSignature, is_dropped: bool) -> Result<(), Report> {
+        let Ok(operator) = find_operator(&self.around, wanted) else { return Ok(()) };
+        if is_dropped && self.owns_schema(operator.schema) {
+            return Ok(());
+        }
+        must_own(self.state(), self.role, operator.oid, "operator", &wanted.name.to_string())
+    }
+
+    fn operators(&self, statement: &OperatorStatement) -> Result<(), Report> {
+        match statement {
+            OperatorStatement::Create(create) => {
+                let place = operator_schema(&self.around, &create.name);
+                place.map_or(Ok(()), |schema| may_create_in(self.state(), self.role, schema))
+            }
+            OperatorStatement::Drop { operators, .. } => operators.iter().try_for_each(|operator| self.operator(operator, true)),
+            OperatorStatement::Alter { operator, change } => {
+                let OperatorChange::SetSchema(schema) = change else { return self.operator(operator, false) };
+                if let Ok(found) = find_operator(&self.around, operator) {
+                    must_own(self.state(), self.role, found.oid, "operator", &found.name)?;
+                }
+                self.moves_to(schema)
+            }
+            OperatorStatement::Comment { operator, .. } => self.operator(operator, false),
+        }
+    }
+
+    /// What replaces a routine is looked at where that is found ([`crate::routine::routines`]),
+    /// and casts where their types are ([`crate::routine::casts`]).
+    fn routine(&self, statement: &RoutineStatement) -> Result<(), Report> {
+        // What is wrong with the name is told by who looks for it.
+        let found = |kind: RoutineWord, name: &RoutineName| find_routine(&self.around, kind, name).ok();
+        let must_own = |routine: &Routine, kind: &str, name: &str| must_own(self.state(), self.role, routine.oid, kind, name);
+        let owned = |kind: RoutineWord, name: &RoutineName| {
+            found(kind, name).map_or(Ok(()), |routine| must_own(&routine, routine_kind(&routine), &plain_name(&name.name)))
+        };
+        match statement {
+            RoutineStatement::Create(create) => {
+                self.creates(&create.name, false)?;
+                refuse_leakproof(&create.options)?;
+                let language = create.options.iter().find_map(|o| if let RoutineOption::Language(name) = o { Some(&**name) } else { None });
+                check_language(self.state(), self.role, language.unwrap_or("sql"))
+            }
+            RoutineStatement::CreateAggregate(create) => self.creates(&create.name, false),
+            RoutineStatement::Drop { kind, routines, .. } => {
+                let goes_with_schema = |name: &&RoutineName| found(*kind, name).is_some_and(|routine| self.owns_schema(routine.schema));
+                routines.iter().filter(|name| !goes_with_schema(name)).try_for_each(|name| owned(*kind, name))
+            }
+            RoutineStatement::Alter { kind, routine: name, change: change @ (RoutineChange::Rename(_) | RoutineChange::SetSchema(_)) } => {
+                let Some(routine) = found(*kind, name) else { return Ok(()) };
+                // Here PostgreSQL calls all of them functions.
+                must_own(&routine, "function", &routine.name)?;
+                match change {
+                    RoutineChange::SetSchema(schema) => self.moves_to(schema),
+                    _ => may_create_in(self.state(), self.role, routine.schema),
+                }
+            }
+            RoutineStatement::Alter { kind, routine, change } => {
+                owned(*kind, routine)?;
+                if let RoutineChange::Options(options) = change { refuse_leakproof(options) } else { Ok(()) }
+            }
+            RoutineStatement::Comment { kind, routine, .. } => owned(*kind, routine),
+            RoutineStatement::Operator(statement) => self.operators(statement),
+            RoutineStatement::Do { .. } | RoutineStatement::Call(_) | RoutineStatement::Cast(_) => Ok(()),
+        }
+    }
+}
+
+fn referenced(constraint: &TableConstraint) -> Option<&ForeignKeyConstraint> {
+    if let TableConstraint::ForeignKey(key) = constraint { Some(key) } else { None }
+}
+
+/// Only superusers vouch for functions.
+fn refuse_leakproof(options: &[RoutineOption]) -> Result<(), Report> {
+    if !options.iter().any(|option| matches!(option, RoutineOption::Other(text) if text == "LEAKPROOF")) {
+        return Ok(());
+    }
+    Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, "only superuser can define a leakproof function"))
+}
+
+/// 42501 for extensions, which go with the right to make schemas.
+pub(crate) fn of_extension(session: &SessionState, name: &str, is_new: bool) -> Result<(), Report> {
+    if may_create_schemas(&session.state(), session.role(), &session.settings).is_ok() {
+        return Ok(());
+    }
+    if !is_new {
+        return Err(not_owned("extension", name));
+    }
+    let report = Report::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied to create extension \"{name}\""));
+    Err(report.with_hint("Must have CREATE privilege on current database to create this extension."))
+}
+
+/// 42501 for a statement that the current role may not run.
+pub(crate) fn of_statement(session: &SessionState, prepared: &Prepared, tree: &Statement) -> Result<(), Report> {
+    let Some(checks) = checks(session) else { return Ok(()) };
+    checks.statement(tree).map_err(|error| match tree {
+        // Here alone PostgreSQL tells the place.
+        Statement::CreateTable(create)
+            if create.query.is_none()
+                && domain_name(&create.name).is_none()
+                && error.message.starts_with("permission denied for schema") =>
+        {
+            let name = create.name.0.first().and_then(|part| part.as_ident());
+            let position = name.and_then(|name| sql::parse::position_of(name.span.start, prepared.statement.source()));
+            Report { position, ..error }
+        }
+        _ => error,
+    })
+}
+
+/// The same for one that the parser does not know.
+pub(crate) fn of_object(session: &SessionState, statement: &ObjectStatement) -> Result<(), Report> {
+    checks(session).map_or(Ok(()), |checks| checks.object(statement))
+}
+
+/// The same for one about functions.
+pub(crate) fn of_routine(session: &SessionState, statement: &RoutineStatement) -> Result<(), Report> {
+    checks(session).map_or(Ok(()), |checks| checks.routine(statement))
+}

@@ -1,0 +1,370 @@
+//! CREATE, ALTER, DROP and COMMENT ON functions and procedures.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use catalog::changes::Change;
+use catalog::objects::Comment;
+use catalog::routines::{ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility};
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use common::types::Scalar;
+use executor::prepared::Prepared;
+use executor::result::StatementResult;
+use executor::session::SessionState;
+use functions::context::SessionSettings;
+use schema::names::folded;
+use schema::privileges::check_routine;
+use sql::bind::type_name::named_type;
+use sql::operator_statements::{CastStatement, OperatorStatement};
+use sql::routine_syntax::{
+    ArgumentSyntax, ArgumentWord, CreateRoutine, ReturnsSyntax, RoutineChange, RoutineName, RoutineOption, RoutineStatement, RoutineWord,
+};
+use sqlparser::ast::{DataType, Expr, ObjectName, visit_expressions};
+
+use crate::change::ids::Ids;
+use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
+use crate::change::temporary_schema::prepare_temporary_schema;
+use crate::dependency::routine_dependents::{Called, Removals, objects_built_on, triggers_calling};
+use crate::lookup::built_in_objects;
+use crate::lookup::context::DdlContext;
+use crate::lookup::descriptions::{qualified_name, routine_signature};
+use crate::lookup::signatures::{find_routine, routine_type, type_as_written};
+use crate::permissions::privileges::must_own;
+use crate::permissions::statement_checks;
+use crate::routine::{aggregates, casts, operators, parameters};
+
+/// Runs one of these.
+pub async fn execute(session: &mut SessionState, prepared: &Prepared, statement: &RoutineStatement) -> Result<StatementResult, Report> {
+    let tag = tag(statement)?;
+    if session.modes().read_only {
+        return Err(executor::read_only::refused(&tag));
+    }
+    statement_checks::of_routine(session, statement)?;
+    session.begin_schema_changes().await?;
+    let is_temporary = match statement {
+        RoutineStatement::Create(create) => prepare_temporary_schema(session, &create.name, false).await?,
+        RoutineStatement::CreateAggregate(create) => prepare_temporary_schema(session, &create.name, false).await?,
+        _ => false,
+    };
+    for _ in 0..ATTEMPTS_MAX {
+        let around = DdlContext::of(session);
+        let changes = match statement {
+            RoutineStatement::Create(create) => {
+                let routine = definition(&around, create)?;
+                vec![put(session, prepared, &around, (&create.name, is_temporary), routine, create.or_replace).await?]
+            }
+            RoutineStatement::CreateAggregate(create) => {
+                for name in &create.unknown {
+                    session.notices.push(Report::new(SqlState::WARNING, format!("aggregate attribute \"{name}\" not recognized")));
+                }
+                let routine = aggregates::definition(&around, create)?;
+                vec![put(session, prepared, &around, (&create.name, is_temporary), routine, create.or_replace).await?]
+            }
+            RoutineStatement::Drop { kind, if_exists, routines, cascade } => {
+                dropped(session, &around, (*kind, routines), *if_exists, *cascade)?
+            }
+            RoutineStatement::Alter { kind, routine, change } => {
+                let found = find_routine(&around, *kind, routine)?;
+                altered(&around, &found, change)?
+            }
+            RoutineStatement::Comment { kind, routine, text } => {
+                let own = |error| built_in_objects::routine(&around, routine).map(|(oid, _)| oid).ok_or(error);
+                let object = find_routine(&around, *kind, routine).map(|found| found.oid).or_else(own)?;
+                vec![match text.as_deref() {
+                    None | Some("") => Change::DropComment(object, 0),
+                    Some(text) => Change::PutComment(Comment { object, attnum: 0, text: text.to_owned() }),
+                }]
+            }
+            RoutineStatement::Operator(operator) => operators::changes(session, &around, operator).await?,
+            RoutineStatement::Cast(cast) => casts::changes(session, &around, cast).await?,
+            RoutineStatement::Do { .. } | RoutineStatement::Call(_) => Vec::new(),
+        };
+        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some() {
+            return Ok(StatementResult::Command(tag));
+        }
+    }
+    Err(too_many_attempts())
+}
+
+/// The command tag of a statement.
+fn tag(statement: &RoutineStatement) -> Result<String, Report> {
+    Ok(match statement {
+        RoutineStatement::Create(create) => format!("CREATE {}", kind_of(create).keyword()),
+        RoutineStatement::CreateAggregate(_) => "CREATE AGGREGATE".to_owned(),
+        RoutineStatement::Drop { kind, .. } => format!("DROP {}", kind.keyword()),
+        RoutineStatement::Alter { kind, .. } => format!("ALTER {}", kind.keyword()),
+        RoutineStatement::Comment { .. } => "COMMENT".to_owned(),
+        RoutineStatement::Operator(operator) => match operator.as_ref() {
+            OperatorStatement::Create(_) => "CREATE OPERATOR".to_owned(),
+            OperatorStatement::Drop { .. } => "DROP OPERATOR".to_owned(),
+            OperatorStatement::Alter { .. } => "ALTER OPERATOR".to_owned(),
+            OperatorStatement::Comment { .. } => "COMMENT".to_owned(),
+        },
+        RoutineStatement::Cast(cast) => match cast.as_ref() {
+            CastStatement::Create { .. } => "CREATE CAST".to_owned(),
+            CastStatement::Drop { .. } => "DROP CAST".to_owned(),
+            CastStatement::Comment { .. } => "COMMENT".to_owned(),
+        },
+        RoutineStatement::Do { .. } | RoutineStatement::Call(_) => return Err(Report::internal("no schema change")),
+    })
+}
+
+/// What drops routines.
+fn dropped(
+    session: &mut SessionState,
+    around: &DdlContext,
+    (kind, routines): (RoutineWord, &[RoutineName]),
+    if_exists: bool,
+    cascade: bool,
+) -> Result<Vec<Change>, Report> {
+    let mut changes = Vec::new();
+    for routine in routines {
+        match find_routine(around, kind, routine) {
+            Ok(found) => {
+                changes.extend(without_callers(session, around, &found, cascade)?);
+                changes.push(Change::DropRoutine(found.oid));
+            }
+            Err(error) if if_exists && error.sqlstate == SqlState::UNDEFINED_FUNCTION => {
+                session.notices.push(skipping(kind, routine));
+            }
+            Err(error) => {
+                return Err(built_in_objects::routine(around, routine).map_or(error, |(_, shown)| built_in_objects::required(&shown)));
+            }
+        }
+    }
+    Ok(changes)
+}
+
+/// What is made of a function, or calls it, goes with it.
+fn without_callers(session: &mut SessionState, around: &DdlContext, routine: &Routine, cascade: bool) -> Result<Vec<Change>, Report> {
+    let schema = around.state.schema(routine.schema);
+    let name = schema.map_or_else(|| routine.name.clone(), |schema| qualified_name(around, schema, &routine.name));
+    let described = format!("function {name}({})", routine.input_names().join(","));
+    let mut gone = Removals::default();
+    for (oid, name, changes) in objects_built_on(around, routine.oid) {
+        gone.add(oid, name, &described, changes);
+    }
+    for operator in around.state.operators().filter(|operator| operator.function.as_ref().is_some_and(|f| f.oid == routine.oid)) {
+        gone.add_callers(around, &operators::called(around, operator), Some(operator.oid))?;
+    }
+    for (table, trigger, name) in triggers_calling(around, routine.oid) {
+        gone.add_trigger(&table, trigger, format!("trigger {name} on table {}", table.name), &described);
+    }
+    let called = Called { oid: routine.oid, described: described.clone() };
+    gone.add_callers(around, &called, None)?;
+    gone.decided(session, &described, cascade)
+}
+
+/// What IF EXISTS says of a routine that is not there: its types as they are written, those of the standard with their schema.
+fn skipping(kind: RoutineWord, routine: &RoutineName) -> Report {
+    let types: Vec<String> = routine.arguments.iter().flatten().map(|argument| type_as_written(&argument.ty)).collect();
+    let message = format!("{} {}({}) does not exist, skipping", kind.keyword().to_lowercase(), routine.name, types.join(","));
+    Report::new(SqlState::SUCCESSFUL_COMPLETION, message)
+}
+
+fn kind_of(create: &CreateRoutine) -> RoutineWord {
+    if create.is_procedure { RoutineWord::Procedure } else { RoutineWord::Function }
+}
+
+/// A new routine under a name, or in place of one that it may replace.
+async fn put(
+    session: &mut SessionState,
+    prepared: &Prepared,
+    around: &DdlContext,
+    (name, is_temporary): (&ObjectName, bool),
+    mut routine: Routine,
+    or_replace: bool,
+) -> Result<Change, Report> {
+    let (schema, name) = around.new_name(name, is_temporary)?;
+    (routine.schema, routine.name) = (schema.oid, name);
+    let before = around.state.routines_named(routine.schema, &routine.name).find(|known| known.takes_the_same(&routine));
+    routine.oid = match before {
+        Some(known) if !or_replace => {
+            let message = format!("function \"{}\" already exists with same argument types", known.name);
+            return Err(Report::new(SqlState::DUPLICATE_FUNCTION, message));
+        }
+        Some(known) => {
+            must_own(&around.state, session.role(), known.oid, "function", &known.name)?;
+            let result = |routine: &Routine| (routine.result.clone(), routine.returns_set);
+            if result(known) != result(&routine) {
+                return Err(Report::new(SqlState::INVALID_FUNCTION_DEFINITION, "cannot change return type of existing function")
+                    .with_hint(format!("Use DROP FUNCTION {} first.", routine_signature(known))));
+            }
+            let inputs = |routine: &Routine| {
+                let is_input = |argument: &&RoutineArgument| !matches!(argument.mode, ArgumentMode::Out | ArgumentMode::Table);
+                routine.arguments.iter().filter(is_input).map(|argument| argument.name.clone()).collect::<Vec<_>>()
+            };
+            let renamed = inputs(known).into_iter().zip(inputs(&routine)).find(|(old, new)| old.is_some() && old != new);
+            if let Some((Some(old), _)) = renamed {
+                let message = format!("cannot change name of input parameter \"{old}\"");
+                return Err(Report::new(SqlState::INVALID_FUNCTION_DEFINITION, message)
+                    .with_hint(format!("Use DROP FUNCTION {} first.", routine_signature(known))));
+            }
+            if known.kind != routine.kind {
+                let message = "cannot change routine kind";
+                return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+            known.oid
+        }
+        None => Ids::take(session, 1).await?.oid()?,
+    };
+    for step in routine.aggregate.iter().flat_map(|aggregate| std::iter::once(&aggregate.transition).chain(&aggregate.last)) {
+        check_routine(&around.state, session.role(), step.oid)?;
+    }
+    if routine.aggregate.is_none() && session.settings.show("check_function_bodies")? == "on" {
+        let source = prepared.statement.source();
+        Arc::clone(&session.hosts.routines)
+            .validate(session, routine.clone())
+            .map_err(|error| schema::names::in_statement(error, &routine.body, source))?;
+    }
+    Ok(Change::PutRoutine(Box::new(routine)))
+}
+
+/// What CREATE says, without name and oid.
+fn definition(around: &DdlContext, create: &CreateRoutine) -> Result<Routine, Report> {
+    let wrong = |message: &str| Err(Report::new(SqlState::INVALID_FUNCTION_DEFINITION, message));
+    let mut arguments = create.arguments.iter().map(|argument| self::argument(around, argument)).collect::<Result<Vec<_>, _>>()?;
+    let (mut result, mut result_domain, mut returns_set) = (None, None, false);
+    match &create.returns {
+        Some(ReturnsSyntax::Table(columns)) => {
+            returns_set = true;
+            for column in columns {
+                arguments.push(RoutineArgument { mode: ArgumentMode::Table, ..argument(around, column)? });
+            }
+        }
+        Some(ReturnsSyntax::Type { ty, is_set }) => {
+            returns_set = *is_set;
+            result = Some(routine_type(around, ty)?);
+            result_domain = domain_of(around, ty);
+        }
+        None => {}
+    }
+    let outputs: Vec<&RoutineType> = arguments.iter().filter(|a| a.mode.is_output()).map(|a| &a.ty).collect();
+    let of_outputs = match outputs.as_slice() {
+        [] => None,
+        [only] if !create.is_procedure => Some(RoutineType::clone(only)),
+        _ => Some(RoutineType::Value(Scalar::Record.into())),
+    };
+    let result = match (result, of_outputs) {
+        (None, Some(outputs)) => outputs,
+        (None, None) if create.is_procedure => RoutineType::Value(Scalar::Void.into()),
+        (None, None) => return wrong("function result type must be specified"),
+        (Some(result), Some(outputs)) if result != outputs => return wrong("function result type must match type of OUT parameters"),
+        (Some(result), _) => result,
+    };
+    parameters::check(&arguments, &result)?;
+    let mut routine = Routine {
+        oid: Oid(0),
+        schema: Oid(0),
+        name: String::new(),
+        kind: if create.is_procedure { RoutineKind::Procedure } else { RoutineKind::Function },
+        arguments,
+        result,
+        returns_set,
+        language: String::new(),
+        body: String::new(),
+        volatility: Volatility::Volatile,
+        is_strict: false,
+        options: Vec::new(),
+        result_domain,
+        aggregate: None,
+    };
+    apply(&mut routine, &create.options);
+    if !create.options.iter().any(|option| matches!(option, RoutineOption::Body(_))) {
+        return wrong("no function body specified");
+    }
+    match routine.language.as_str() {
+        "sql" | "plpgsql" => Ok(routine),
+        // What RETURN gives is SQL.
+        "" if routine.body.starts_with("SELECT ") => Ok(Routine { language: "sql".into(), ..routine }),
+        "" => wrong("no language specified"),
+        "c" | "internal" => Err(Report::unsupported(format!("LANGUAGE {}", routine.language))),
+        other => Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("language \"{other}\" does not exist"))),
+    }
+}
+
+fn apply(routine: &mut Routine, options: &[RoutineOption]) {
+    for option in options {
+        match option {
+            RoutineOption::Language(language) => routine.language.clone_from(language),
+            RoutineOption::Body(body) => routine.body.clone_from(body),
+            RoutineOption::Volatility(letter) => {
+                routine.volatility = match letter {
+                    'i' => Volatility::Immutable,
+                    's' => Volatility::Stable,
+                    _ => Volatility::Volatile,
+                }
+            }
+            RoutineOption::Strict(strict) => routine.is_strict = *strict,
+            RoutineOption::Other(text) if text.is_empty() => {}
+            RoutineOption::Other(text) if text == "SECURITY INVOKER" => routine.options.retain(|known| !known.starts_with("SECURITY ")),
+            RoutineOption::Other(text) if text == "RESET all" => routine.options.retain(|known| !known.starts_with("SET ")),
+            RoutineOption::Other(text) => {
+                // One of each kind, and one for each setting.
+                let mut words = text.split(' ');
+                let said = match (words.next().unwrap_or_default(), words.next().unwrap_or_default()) {
+                    ("SET" | "RESET", setting) => format!("SET {setting} TO "),
+                    (word, _) => word.to_owned(),
+                };
+                routine.options.retain(|known| !known.to_lowercase().starts_with(&said.to_lowercase()));
+                routine.options.extend(Some(text.clone()).filter(|text| !text.starts_with("RESET ")));
+            }
+        }
+    }
+}
+
+pub(super) fn argument(around: &DdlContext, argument: &ArgumentSyntax) -> Result<RoutineArgument, Report> {
+    let ty = routine_type(around, &argument.ty)?;
+    Ok(RoutineArgument {
+        name: argument.name.clone(),
+        mode: match argument.mode {
+            ArgumentWord::In => ArgumentMode::In,
+            ArgumentWord::Out => ArgumentMode::Out,
+            ArgumentWord::InOut => ArgumentMode::InOut,
+            ArgumentWord::Variadic => ArgumentMode::Variadic,
+        },
+        default: argument.default.as_ref().map(|default| default_text(default, &ty, around)).transpose()?,
+        ty,
+        domain: domain_of(around, &argument.ty),
+    })
+}
+
+/// The text of an argument's default.
+fn default_text(default: &Expr, ty: &RoutineType, around: &DdlContext) -> Result<String, Report> {
+    let is_query = |part: &Expr| matches!(part, Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. });
+    let found = visit_expressions(default, |part| if is_query(part) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) });
+    if found.is_break() {
+        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in DEFAULT expression"));
+    }
+    // Whatever a polymorphic one is, it can be written.
+    let ty = if let RoutineType::Value(ty) = ty { *ty } else { Scalar::Text.into() };
+    let meaning = |text: &str, settings: &SessionSettings| sql::bind_expression(text, &[], ty, settings).ok().map(|bound| bound.expr);
+    sql::pinning::pinned_text(&default.to_string(), &around.settings, meaning)
+}
+
+fn domain_of(around: &DdlContext, ty: &DataType) -> Option<Oid> {
+    named_type(ty, &around.settings).ok()?.domain_oid()
+}
+
+fn altered(around: &DdlContext, routine: &Routine, change: &RoutineChange) -> Result<Vec<Change>, Report> {
+    let mut new = routine.clone();
+    match change {
+        RoutineChange::Owner => return Ok(Vec::new()),
+        RoutineChange::Rename(name) => new.name = folded(name),
+        RoutineChange::SetSchema(schema) => {
+            let name = folded(schema);
+            let missing = || Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"));
+            new.schema = around.state.schema_named(&name).ok_or_else(missing)?.oid;
+        }
+        RoutineChange::Options(options) => apply(&mut new, options),
+    }
+    let is_taken = |known: &Arc<Routine>| known.oid != new.oid && known.takes_the_same(&new);
+    if around.state.routines_named(new.schema, &new.name).any(is_taken) {
+        let schema = around.state.schema(new.schema).map(|schema| schema.name.clone()).unwrap_or_default();
+        let message = format!("function {} already exists in schema \"{schema}\"", routine_signature(&new));
+        return Err(Report::new(SqlState::DUPLICATE_FUNCTION, message));
+    }
+    Ok(vec![Change::PutRoutine(Box::new(new))])
+}

@@ -1,0 +1,29 @@
+//! Statements on tables.
+//!
+//! | file | statements |
+//! | --- | --- |
+//! | `create_table`, `create_as_execute` | CREATE TABLE, CREATE TABLE AS |
+//! | `alter_children`, `alter_table` | an action of ALTER TABLE on an inheritance tree; on one table |
+//! | `alter_column`, `identity` | actions on columns |
+//! | `add_key`, `using_index`, `alter_foreign_key` | actions on keys |
+//! | `rewrite` | copying all rows into a new definition, for the actions that need it |
+//! | `inherits`, `partitions`, `typed_tables` | INHERITS; PARTITION OF, ATTACH and DETACH; OF and NOT OF |
+//! | `truncate`, `temporary` | TRUNCATE; ON COMMIT and DISCARD TEMP |
+//! | `statistics` | CREATE, ALTER and DROP STATISTICS |
+
+mod add_key;
+pub(crate) mod alter_children;
+mod alter_column;
+mod alter_foreign_key;
+pub(crate) mod alter_table;
+mod create_as_execute;
+pub(crate) mod create_table;
+mod identity;
+mod inherits;
+mod partitions;
+pub(crate) mod rewrite;
+pub(crate) mod statistics;
+pub(crate) mod temporary;
+pub(crate) mod truncate;
+mod typed_tables;
+mod using_index;

@@ -1,0 +1,430 @@
+//! What ALTER TABLE does where tables inherit: a change of a parent's columns and CHECK constraints goes down to its children, which may have got them
+//! from other parents too, or have declared them for themselves. What a table has from a parent is changed there alone.
+
+use std::sync::Arc;
+
+use catalog::objects::{Check, Inheritance, Table};
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use executor::session::SessionState;
+use schema::names::folded;
+use sql::alter_table_syntax::{TableAction, TriggerChoice};
+use sqlparser::ast::{AlterColumnOperation, AlterTableOperation, ColumnDef, ColumnOption, DropBehavior, TableConstraint};
+
+use crate::change::proposal::redefine;
+use crate::change::table_locks::locked;
+use crate::definition::draft::{CheckDraft, TableDraft};
+use crate::definition::partition_key::refuse_new_key;
+use crate::lookup::columns::column_index;
+use crate::table::alter_column;
+use crate::table::alter_table::{self, missing_constraint};
+use crate::table::inherits::{refuse_different, refuse_different_check};
+
+/// Carries out one action of an ALTER TABLE, on the table and those that inherit from it.
+pub(crate) async fn action(session: &mut SessionState, oid: Oid, action: &TableAction, only: bool) -> Result<(), Report> {
+    let state = session.state();
+    let table = state.table(oid).ok_or_else(gone)?;
+    if table.parents.is_empty() && state.children(oid).next().is_none() && !table.is_divided() {
+        return alter_table::action(session, oid, action).await;
+    }
+    if table.is_divided() || table.partition_bound.is_some() {
+        refuse_of_partitions(&table, action, only)?;
+    }
+    match action {
+        TableAction::Plain(operation) => plain(session, &table, operation, only).await,
+        TableAction::SetType { column, .. } => {
+            let name = folded(column);
+            refuse_inherited(&table, &name, "alter")?;
+            refuse_alone(session, oid, only, || format!("type of inherited column \"{name}\" must be changed in child tables too"))?;
+            of_all(session, &table, action).await
+        }
+        TableAction::DropExpression { column, .. } => {
+            refuse_alone(session, oid, only, || "ALTER TABLE / DROP EXPRESSION must be applied to child tables too".to_owned())
+                .map_err(|error| Report { sqlstate: SqlState::FEATURE_NOT_SUPPORTED, ..error })?;
+            if table.column_named(&folded(column)).is_some_and(|column| column.inheritance.is_inherited()) {
+                return Err(invalid("cannot drop generation expression from inherited column".to_owned()));
+            }
+            of_all(session, &table, action).await
+        }
+        TableAction::Triggers { which: TriggerChoice::All, .. } if table.is_divided() && !only => of_all(session, &table, action).await,
+        _ => alter_table::action(session, oid, action).await,
+    }
+}
+
+/// An action on a table and all that inherit from it.
+async fn of_all(session: &mut SessionState, table: &Arc<Table>, action: &TableAction) -> Result<(), Report> {
+    for heir in with_descendants(session, table, false) {
+        locked(session, heir.oid).await?;
+        alter_table::action(session, heir.oid, action).await?;
+    }
+    Ok(())
+}
+
+async fn plain(session: &mut SessionState, table: &Arc<Table>, operation: &AlterTableOperation, only: bool) -> Result<(), Report> {
+    let oid = table.oid;
+    if let AlterTableOperation::AlterColumn { column_name, op: AlterColumnOperation::DropNotNull } = operation {
+        refuse_null(session, table, &folded(column_name))?;
+    }
+    match operation {
+        AlterTableOperation::AddConstraint { constraint, .. }
+            if table.is_divided() && !only && !matches!(constraint, TableConstraint::Check(_)) =>
+        {
+            add_key(session, table, constraint, operation).await
+        }
+        AlterTableOperation::AddConstraint { constraint: TableConstraint::PrimaryKey(_), .. } if !only => {
+            add_primary_key(session, oid, operation).await
+        }
+        AlterTableOperation::AddColumn { column_def, if_not_exists, .. } => {
+            if *if_not_exists && table.column_named(&folded(&column_def.name)).is_some() {
+                return alter_table::plain(session, oid, operation).await;
+            }
+            add_column(session, table, column_def, operation, only).await
+        }
+        AlterTableOperation::DropColumn { column_names, if_exists, drop_behavior, .. } => {
+            let cascade = matches!(drop_behavior, Some(DropBehavior::Cascade));
+            if only && table.is_divided() && session.state().children(oid).next().is_some() {
+                return Err(invalid("cannot drop column from only the partitioned table when partitions exist".to_owned())
+                    .with_hint("Do not specify the ONLY keyword."));
+            }
+            for name in column_names {
+                refuse_inherited(table, &folded(name), "drop")?;
+                drop_column(session, oid, &folded(name), (*if_exists, cascade), only).await?;
+            }
+            Ok(())
+        }
+        AlterTableOperation::RenameColumn { old_column_name, .. } => {
+            rename_column(session, table, &folded(old_column_name), operation, only).await
+        }
+        AlterTableOperation::AlterColumn { .. } => {
+            for heir in with_descendants(session, table, only) {
+                locked(session, heir.oid).await?;
+                alter_table::plain(session, heir.oid, operation).await?;
+            }
+            Ok(())
+        }
+        AlterTableOperation::AddConstraint { constraint: constraint @ TableConstraint::Check(_), not_valid } => {
+            let mut draft = TableDraft::default();
+            draft.add_constraint(constraint)?;
+            for check in draft.checks {
+                add_check(session, oid, CheckDraft { not_valid: *not_valid, ..check }, only).await?;
+            }
+            Ok(())
+        }
+        AlterTableOperation::DropConstraint { name, .. } => drop_constraint(session, table, &folded(name), operation, only).await,
+        AlterTableOperation::RenameConstraint { old_name: name, .. } | AlterTableOperation::ValidateConstraint { name } => {
+            of_constraint(session, table, &folded(name), operation, only).await
+        }
+        _ => alter_table::plain(session, oid, operation).await,
+    }
+}
+
+/// What a partitioned table and its partitions must keep.
+fn refuse_of_partitions(table: &Table, action: &TableAction, only: bool) -> Result<(), Report> {
+    let in_key = |name: &str| {
+        let attnum = table.column_named(name).map(|column| column.attnum);
+        let key = table.partition_key.as_ref().filter(|key| key.is_divided);
+        attnum.is_some_and(|attnum| key.is_some_and(|key| key.columns.contains(&attnum)))
+    };
+    let keep = |verb: &str, name: &str| {
+        Err(invalid(format!("cannot {verb} column \"{name}\" because it is part of the partition key of relation \"{}\"", table.name)))
+    };
+    let operation = match action {
+        TableAction::Plain(operation) => operation.as_ref(),
+        TableAction::SetType { column, .. } if in_key(&folded(column)) => return keep("alter", &folded(column)),
+        _ => return Ok(()),
+    };
+    match operation {
+        AlterTableOperation::AddColumn { .. } if table.partition_bound.is_some() => {
+            Err(Report::new(SqlState::WRONG_OBJECT_TYPE, "cannot add column to a partition"))
+        }
+        AlterTableOperation::DropColumn { column_names, .. } => match column_names.iter().map(folded).find(|name| in_key(name)) {
+            Some(name) => keep("drop", &name),
+            None => Ok(()),
+        },
+        AlterTableOperation::DropConstraint { name, .. } if table.uniques.iter().any(|unique| unique.name == folded(name)) => {
+            Err(Report::unsupported("DROP CONSTRAINT of a key of a partitioned table or a partition"))
+        }
+        AlterTableOperation::DropConstraint { name, .. } if table.foreign_keys.iter().any(|key| key.name == folded(name)) && !only => {
+            Err(Report::unsupported("DROP CONSTRAINT of a foreign key of a partitioned table or a partition"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// 42P16 for a column of a partition that is NOT NULL in the partitioned table.
+fn refuse_null(session: &SessionState, table: &Table, column: &str) -> Result<(), Report> {
+    let whole = table.parents.first().filter(|_| table.partition_bound.is_some()).and_then(|whole| session.state().table(*whole));
+    match whole.is_some_and(|whole| whole.column_named(column).is_some_and(|column| column.not_null)) {
+        true => Err(invalid(format!("column \"{column}\" is marked NOT NULL in parent table"))),
+        false => Ok(()),
+    }
+}
+
+/// PRIMARY KEY, UNIQUE and FOREIGN KEY of a partitioned table: on each partition too.
+async fn add_key(
+    session: &mut SessionState,
+    table: &Arc<Table>,
+    constraint: &TableConstraint,
+    operation: &AlterTableOperation,
+) -> Result<(), Report> {
+    let mut draft = TableDraft::default();
+    draft.add_constraint(constraint)?;
+    draft.uniques.iter().try_for_each(|unique| refuse_new_key(table, unique))?;
+    let mut of_partition = operation.clone();
+    if let AlterTableOperation::AddConstraint { constraint, .. } = &mut of_partition {
+        match constraint {
+            TableConstraint::PrimaryKey(key) => key.name = None,
+            TableConstraint::Unique(key) => key.name = None,
+            _ => {}
+        }
+    }
+    alter_table::plain(session, table.oid, operation).await?;
+    for partition in session.state().descendants(table.oid) {
+        locked(session, partition.oid).await?;
+        alter_table::plain(session, partition.oid, &of_partition).await?;
+    }
+    Ok(())
+}
+
+fn gone() -> Report {
+    Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile")
+}
+
+fn invalid(message: String) -> Report {
+    Report::new(SqlState::INVALID_TABLE_DEFINITION, message)
+}
+
+fn with_descendants(session: &SessionState, table: &Arc<Table>, only: bool) -> Vec<Arc<Table>> {
+    let below = if only { Vec::new() } else { session.state().descendants(table.oid) };
+    std::iter::once(Arc::clone(table)).chain(below).collect()
+}
+
+/// 42P16 for a column that a parent has too.
+fn refuse_inherited(table: &Table, column: &str, verb: &str) -> Result<(), Report> {
+    match table.column_named(column).is_some_and(|column| column.inheritance.is_inherited()) {
+        true => Err(invalid(format!("cannot {verb} inherited column \"{column}\""))),
+        false => Ok(()),
+    }
+}
+
+/// 42P16 for ONLY before a table with children.
+fn refuse_alone(session: &SessionState, table: Oid, only: bool, message: impl Fn() -> String) -> Result<(), Report> {
+    if only && session.state().children(table).next().is_some() { Err(invalid(message())) } else { Ok(()) }
+}
+
+/// 42P16 when a column of an heir comes from other tables than those that are changed, too.
+fn refuse_other_parents(session: &SessionState, table: &Table, heir: &Table, column: &str) -> Result<(), Report> {
+    let state = session.state();
+    let changed = |parent: &&Oid| **parent == table.oid || state.descendants(table.oid).iter().any(|other| other.oid == **parent);
+    let expected = heir.parents.iter().filter(changed).count();
+    let parents = heir.column_named(column).map_or(0, |column| column.inheritance.parents);
+    match usize::try_from(parents).unwrap_or(0) > expected {
+        true => Err(invalid(format!("cannot rename inherited column \"{column}\""))),
+        false => Ok(()),
+    }
+}
+
+/// The columns of a primary key are NOT NULL in all tables that inherit them.
+async fn add_primary_key(session: &mut SessionState, table: Oid, operation: &AlterTableOperation) -> Result<(), Report> {
+    alter_table::plain(session, table, operation).await?;
+    let now = session.state().table(table).ok_or_else(gone)?;
+    let columns = now.primary_key().map(|key| key.columns.clone()).unwrap_or_default();
+    for column in columns.iter().filter_map(|attnum| now.column(*attnum)) {
+        for heir in session.state().descendants(table) {
+            locked(session, heir.oid).await?;
+            alter_column::alter(session, heir.oid, &column.name, &AlterColumnOperation::SetNotNull).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn rename_column(
+    session: &mut SessionState,
+    table: &Arc<Table>,
+    name: &str,
+    operation: &AlterTableOperation,
+    only: bool,
+) -> Result<(), Report> {
+    refuse_inherited(table, name, "rename")?;
+    refuse_alone(session, table.oid, only, || format!("inherited column \"{name}\" must be renamed in child tables too"))?;
+    for heir in with_descendants(session, table, false) {
+        refuse_other_parents(session, table, &heir, name)?;
+        locked(session, heir.oid).await?;
+        alter_table::plain(session, heir.oid, operation).await?;
+    }
+    Ok(())
+}
+
+async fn add_column(
+    session: &mut SessionState,
+    table: &Table,
+    tree: &ColumnDef,
+    operation: &AlterTableOperation,
+    only: bool,
+) -> Result<(), Report> {
+    refuse_alone(session, table.oid, only, || "column must be added to child tables too".to_owned())?;
+    let has_children = session.state().children(table.oid).next().is_some();
+    let is_identity = |option: &ColumnOption| matches!(option, ColumnOption::Generated { generation_expr: None, .. });
+    if has_children && tree.options.iter().any(|option| is_identity(&option.option)) {
+        return Err(invalid("cannot recursively add identity column to table that has child tables".to_owned()));
+    }
+    if has_children && tree.data_type.to_string().to_lowercase().contains("serial") {
+        return Err(Report::unsupported("ADD COLUMN of a serial type to a table that has child tables"));
+    }
+    // The table's constraints go down by themselves.
+    alter_table::plain(session, table.oid, operation).await?;
+    let name = folded(&tree.name);
+    let added = session.state().table(table.oid).and_then(|table| table.column_named(&name).cloned()).ok_or_else(gone)?;
+    let mut waiting: Vec<Oid> = session.state().children(table.oid).map(|child| child.oid).collect();
+    while let Some(oid) = waiting.pop() {
+        let child = locked(session, oid).await?;
+        if let Some(column) = child.column_named(&name) {
+            refuse_different(&child.name, column, &added)?;
+            let message = format!("merging definition of column \"{name}\" for child \"{}\"", child.name);
+            session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            change_column(session, oid, &name, |inheritance| inheritance.parents += 1).await?;
+            continue;
+        }
+        alter_table::add_column(session, oid, tree, &mut TableDraft::default()).await?;
+        change_column(session, oid, &name, |inheritance| *inheritance = Inheritance::FROM_PARENT).await?;
+        waiting.extend(session.state().children(oid).map(|child| child.oid));
+    }
+    Ok(())
+}
+
+/// Says anew where a column comes from.
+async fn change_column(session: &SessionState, table: Oid, column: &str, change: impl Fn(&mut Inheritance)) -> Result<(), Report> {
+    redefine(session, table, |table, _| {
+        let at = column_index(table, column)?;
+        change(&mut table.columns[at].inheritance);
+        Ok(Vec::new())
+    })
+    .await
+}
+
+/// Drops a column here, and below wherever nobody else wants it.
+async fn drop_column(
+    session: &mut SessionState,
+    table: Oid,
+    name: &str,
+    (if_exists, cascade): (bool, bool),
+    only: bool,
+) -> Result<(), Report> {
+    let mut waiting = vec![table];
+    while let Some(oid) = waiting.pop() {
+        let children: Vec<Oid> = session.state().children(oid).map(|child| child.oid).collect();
+        let is_there = session.state().table(oid).is_some_and(|table| table.column_named(name).is_some());
+        alter_column::drop(session, oid, name, if_exists, cascade).await?;
+        for child in children.into_iter().filter(|_| is_there) {
+            let child = locked(session, child).await?;
+            let Some(column) = child.column_named(name).filter(|column| column.inheritance.is_inherited()) else { continue };
+            let goes = column.inheritance == Inheritance::FROM_PARENT && !only;
+            change_column(session, child.oid, name, |inheritance| one_parent_less(inheritance, only)).await?;
+            waiting.extend(goes.then_some(child.oid));
+        }
+    }
+    Ok(())
+}
+
+/// What was dropped from one parent alone stays here.
+fn one_parent_less(inheritance: &mut Inheritance, only: bool) {
+    inheritance.parents -= 1;
+    inheritance.is_inherited_only &= !only;
+}
+
+/// Adds a CHECK constraint, under one name, to a table and those that inherit from it.
+pub(super) async fn add_check(session: &mut SessionState, table: Oid, draft: CheckDraft, only: bool) -> Result<(), Report> {
+    if !draft.no_inherit {
+        refuse_alone(session, table, only, || "constraint must be added to child tables too".to_owned())?;
+    }
+    let no_inherit = draft.no_inherit;
+    let added = alter_table::add_check(session, table, draft).await?;
+    let children = |session: &SessionState, oid: Oid| -> Vec<Oid> { session.state().children(oid).map(|child| child.oid).collect() };
+    let mut waiting = if no_inherit { Vec::new() } else { children(session, table) };
+    while let Some(oid) = waiting.pop() {
+        let child = locked(session, oid).await?;
+        if let Some(check) = child.checks.iter().find(|check| check.name == added.name) {
+            refuse_different_check(&child.name, check, &added.expression)?;
+            let message = format!("merging constraint \"{}\" with inherited definition", added.name);
+            session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            change_check(session, oid, &added.name, |inheritance| inheritance.parents += 1).await?;
+            continue;
+        }
+        let draft = CheckDraft {
+            name: Some(added.name.clone()),
+            expression: added.expression.clone(),
+            no_inherit: false,
+            not_valid: added.not_valid,
+            inheritance: Inheritance::FROM_PARENT,
+        };
+        alter_table::add_check(session, oid, draft).await?;
+        waiting.extend(children(session, oid));
+    }
+    Ok(())
+}
+
+/// Says anew where a constraint comes from.
+async fn change_check(session: &SessionState, table: Oid, name: &str, change: impl Fn(&mut Inheritance)) -> Result<(), Report> {
+    redefine(session, table, |table, _| {
+        table.checks.iter_mut().filter(|check| check.name == name).for_each(|check| change(&mut check.inheritance));
+        Ok(Vec::new())
+    })
+    .await
+}
+
+async fn drop_constraint(
+    session: &mut SessionState,
+    table: &Arc<Table>,
+    name: &str,
+    operation: &AlterTableOperation,
+    only: bool,
+) -> Result<(), Report> {
+    let Some(check) = table.checks.iter().find(|check| check.name == name) else {
+        return alter_table::plain(session, table.oid, operation).await;
+    };
+    if check.inheritance.is_inherited() {
+        return Err(invalid(format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name)));
+    }
+    let mut waiting = vec![(table.oid, check.no_inherit)];
+    while let Some((oid, stays_here)) = waiting.pop() {
+        let children: Vec<Oid> = session.state().children(oid).map(|child| child.oid).collect();
+        alter_table::plain(session, oid, operation).await?;
+        for child in children.into_iter().filter(|_| !stays_here) {
+            let child = locked(session, child).await?;
+            let has_it = |check: &&Check| check.name == name && check.inheritance.is_inherited();
+            let check = child.checks.iter().find(has_it).ok_or_else(|| missing_constraint(&child, name))?;
+            let goes = check.inheritance == Inheritance::FROM_PARENT && !only;
+            change_check(session, child.oid, name, |inheritance| one_parent_less(inheritance, only)).await?;
+            waiting.extend(goes.then_some((child.oid, false)));
+        }
+    }
+    Ok(())
+}
+
+/// RENAME CONSTRAINT and VALIDATE CONSTRAINT.
+async fn of_constraint(
+    session: &mut SessionState,
+    table: &Arc<Table>,
+    name: &str,
+    operation: &AlterTableOperation,
+    only: bool,
+) -> Result<(), Report> {
+    let renames = matches!(operation, AlterTableOperation::RenameConstraint { .. });
+    let check = table.checks.iter().find(|check| check.name == name);
+    let Some(check) = check.filter(|check| !check.no_inherit && (renames || check.not_valid)) else {
+        return alter_table::plain(session, table.oid, operation).await;
+    };
+    if renames && check.inheritance.is_inherited() {
+        return Err(invalid(format!("cannot rename inherited constraint \"{name}\"")));
+    }
+    refuse_alone(session, table.oid, only, || match renames {
+        true => format!("inherited constraint \"{name}\" must be renamed in child tables too"),
+        false => "constraint must be validated on child tables too".to_owned(),
+    })?;
+    for heir in with_descendants(session, table, only) {
+        locked(session, heir.oid).await?;
+        alter_table::plain(session, heir.oid, operation).await?;
+    }
+    Ok(())
+}

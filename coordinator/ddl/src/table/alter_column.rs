@@ -1,0 +1,398 @@
+//! ALTER TABLE … ALTER COLUMN, DROP COLUMN, RENAME COLUMN, DROP CONSTRAINT.
+
+use std::sync::Arc;
+
+use catalog::changes::Change;
+use catalog::objects::{Column, Enforcement, ForeignKey, Generated, Index, IndexScope, PartitionMethod, Partitioning, Table, View};
+use catalog::roles::RoleChange;
+use catalog::state::CatalogState;
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use common::types::{Scalar, SqlType};
+use executor::inner_queries::has_row;
+use executor::session::SessionState;
+use partition::key::KeySchema;
+use sql::bind::type_name::named_type;
+use sql::pinning::type_name;
+use sqlparser::ast::{AlterColumnOperation, DataType, Expr, ObjectName};
+use types::quoting::quote_ident;
+
+use crate::change::proposal::{propose, redefine, too_many_attempts};
+use crate::definition::foreign_key;
+use crate::definition::table_builder::{key_schema, row_id};
+use crate::dependency::column_dependents::{names_of, triggers_on_column, without_column};
+use crate::dependency::key_dependents::{drop_foreign_keys, referencing_keys};
+use crate::dependency::relation_dependents::{drop_view_change, policies_reading, views_reading};
+use crate::expression::defaults::default_text;
+use crate::expression::stored_expression::{self, renamed_in};
+use crate::expression::stored_query::needs_column;
+use crate::lookup::collation_names::column_collation;
+use crate::lookup::columns::{attnum, column_index};
+use crate::lookup::context::DdlContext;
+use crate::lookup::descriptions::{cascades_to, describe_policy, describe_relation};
+use crate::table::alter_foreign_key;
+use crate::table::rewrite::{Rewrite, rewrite};
+
+/// ALTER COLUMN.
+pub(super) async fn alter(session: &mut SessionState, table: Oid, name: &str, op: &AlterColumnOperation) -> Result<(), Report> {
+    match op {
+        AlterColumnOperation::SetNotNull => set_not_null(session, table, name).await,
+        AlterColumnOperation::DropNotNull => {
+            redefine(session, table, |table, _| {
+                let at = column_index(table, name)?;
+                if table.primary_key().is_some_and(|k| k.columns.contains(&table.columns[at].attnum)) {
+                    return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, format!("column \"{name}\" is in a primary key")));
+                }
+                if table.columns[at].generated.is_some_and(Generated::is_identity) {
+                    let message = format!("column \"{name}\" of relation \"{}\" is an identity column", table.name);
+                    return Err(Report::new(SqlState::SYNTAX_ERROR, message));
+                }
+                table.columns[at].not_null = false;
+                Ok(Vec::new())
+            })
+            .await
+        }
+        AlterColumnOperation::SetDefault { value } => {
+            redefine(session, table, |table, around| {
+                let at = column_index(table, name)?;
+                refuse_generated(table, at).map_err(|e| Report { hint: None, ..e })?;
+                let (name, ty) = (table.columns[at].name.clone(), table.columns[at].ty);
+                table.columns[at].default = Some(default_text(value, &name, ty, around)?);
+                Ok(Vec::new())
+            })
+            .await
+        }
+        AlterColumnOperation::DropDefault => {
+            redefine(session, table, |table, _| {
+                let at = column_index(table, name)?;
+                refuse_generated(table, at)?;
+                table.columns[at].default = None;
+                Ok(Vec::new())
+            })
+            .await
+        }
+        // They are actions of their own.
+        other @ (AlterColumnOperation::SetDataType { .. } | AlterColumnOperation::AddGenerated { .. }) => {
+            Err(Report::internal(format!("{other} is no plain change of a column")))
+        }
+    }
+}
+
+fn refuse_generated(table: &Table, at: usize) -> Result<(), Report> {
+    let column = &table.columns[at];
+    let (what, hint) = match column.generated {
+        None => return Ok(()),
+        Some(Generated::Stored) => ("a generated column", "Use ALTER TABLE ... ALTER COLUMN ... DROP EXPRESSION instead."),
+        Some(_) => ("an identity column", "Use ALTER TABLE ... ALTER COLUMN ... DROP IDENTITY instead."),
+    };
+    let message = format!("column \"{}\" of relation \"{}\" is {what}", column.name, table.name);
+    Err(Report::new(SqlState::SYNTAX_ERROR, message).with_hint(hint))
+}
+
+async fn set_not_null(session: &mut SessionState, oid: Oid, name: &str) -> Result<(), Report> {
+    let mut found = (String::new(), String::new(), false);
+    redefine(session, oid, |table, around| {
+        let at = column_index(table, name)?;
+        let schema = around.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
+        found = (schema, table.name.clone(), table.columns[at].not_null);
+        table.columns[at].not_null = true;
+        Ok(Vec::new())
+    })
+    .await?;
+    let (schema, table, was_set) = found;
+    let column = quote_ident(name);
+    let probe = format!("SELECT 1 FROM ONLY {}.{} WHERE {column} IS NULL LIMIT 1", quote_ident(&schema), quote_ident(&table));
+    if was_set || !has_row(session, &probe).await? {
+        return Ok(());
+    }
+    let message = format!("column \"{name}\" of relation \"{table}\" contains null values");
+    Err(Report::new(SqlState::NOT_NULL_VIOLATION, message))
+}
+
+/// ALTER COLUMN TYPE: the rows are written anew.
+pub(super) async fn set_type(
+    session: &mut SessionState,
+    oid: Oid,
+    name: &str,
+    (ty, collation): (&DataType, Option<&ObjectName>),
+    using: Option<&Expr>,
+) -> Result<(), Report> {
+    let around = DdlContext::of(session);
+    let table = around.state.table(oid).ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
+    let at = column_index(&table, name)?;
+    around.refuse_used_rows(&table)?;
+    let column = &table.columns[at];
+    let named = named_type(ty, &around.settings).map_err(|e| e.report())?;
+    let (ty, domain) = (named.ty, named.domain_oid());
+    let collation = match collation {
+        Some(name) => column_collation(name, ty, &around.settings)?,
+        None => ty.domain_collation(),
+    };
+    refuse_views(session, &around, &table, column.attnum)?;
+    let value = new_value(&around, &table, column, ty, using)?;
+    let default = column.default.clone().filter(|_| column.generated.is_none());
+    if let Some(default) = &default {
+        // Casts to the new type as an assignment does.
+        let typed = format!("CAST({default} AS {})", type_name(column.ty));
+        sql::bind_expression(&typed, &[], ty, &around.settings.for_definition()).map_err(|_| {
+            Report::new(SqlState::DATATYPE_MISMATCH, format!("default for column \"{name}\" cannot be cast automatically to type {ty}"))
+        })?;
+    }
+    if table.partitioning.method == PartitionMethod::Range && table.partitioning.columns.contains(&column.attnum) {
+        return Err(Report::unsupported("another type of a column by which a table is cut"));
+    }
+    let (from, changed) = (column.ty, column.attnum);
+    check_foreign_keys(session, &table, at, ty, using.is_some().then_some(value.as_str())).await?;
+    rewrite(session, oid, |_, old| {
+        let mut table = old.clone();
+        let column = &mut table.columns[at];
+        column.ty = ty;
+        column.domain = domain;
+        column.collation = collation;
+        column.missing = Datum::Null;
+        if let Some(default) = default.filter(|_| ty.without_typmod() != from.without_typmod() || from.scalar == Scalar::Interval) {
+            // The default keeps its value: it is cast from the type that it had.
+            let is_literal =
+                matches!(sql::parse::parse_expression(&default)?, Expr::Value(literal) if literal.clone().into_string().is_some());
+            let is_plain = !is_literal && sql::bind_expression(&default, &[], ty, &around.settings.for_definition()).is_ok();
+            column.default = Some(if is_plain { default } else { format!("CAST({default} AS {})", type_name(from)) });
+        }
+        let KeySchema { hash_columns, hash_buckets, .. } = table.partitioning.key;
+        table.partitioning.key = key_schema(&table.columns, &table.partitioning.key_columns, hash_columns, hash_buckets)?;
+        Ok(Rewrite { table, values: vec![(changed, value)], fresh: Vec::new(), dropped: Vec::new(), more: Vec::new(), source: None })
+    })
+    .await
+    .map(|_| ())
+}
+
+/// The foreign keys of a column and to it, when it has another type: 42804 when they cannot be, and with other values 23503 when a row violates one.
+async fn check_foreign_keys(session: &mut SessionState, table: &Table, at: usize, ty: SqlType, value: Option<&str>) -> Result<(), Report> {
+    let state = session.state();
+    let mut changed = table.clone();
+    changed.columns[at].ty = ty;
+    let (attnum, name) = (table.columns[at].attnum, &table.columns[at].name);
+    let changed = Arc::new(changed);
+    for (child, key) in keys_of_column(&state, table, attnum) {
+        let child = if child == table.oid { Some(Arc::clone(&changed)) } else { state.table(child) };
+        let parent = if key.referenced == table.oid { Some(Arc::clone(&changed)) } else { state.table(key.referenced) };
+        let (Some(child), Some(parent)) = (child, parent) else { continue };
+        foreign_key::refuse_types(&child, &parent, &key)?;
+        let Some(value) = value.filter(|_| key.is_validated) else { continue };
+        let value = format!("CAST(({value}) AS {})", type_name(ty));
+        let new = Some((name.as_str(), value.as_str()));
+        let child_source = alter_foreign_key::source_of(session, &child, new.filter(|_| Arc::ptr_eq(&child, &changed)));
+        let parent_source = alter_foreign_key::source_of(session, &parent, new.filter(|_| Arc::ptr_eq(&parent, &changed)));
+        alter_foreign_key::check_rows(session, &key, (&child, &child_source), (&parent, &parent_source)).await?;
+    }
+    Ok(())
+}
+
+/// The foreign keys of a column and to it, with their tables.
+fn keys_of_column(state: &CatalogState, table: &Table, attnum: i16) -> Vec<(Oid, ForeignKey)> {
+    let own = table.foreign_keys.iter().filter(|key| key.columns.contains(&attnum)).map(|key| (table.oid, key.clone()));
+    let mut found: Vec<(Oid, ForeignKey)> = own.collect();
+    for child in state.referencing(table.oid) {
+        let keys = child.foreign_keys.iter().filter(|key| key.referenced == table.oid && key.referenced_columns.contains(&attnum));
+        found.extend(keys.map(|key| (child.oid, key.clone())));
+    }
+    found
+}
+
+/// SQL for the value in the new type.
+fn new_value(around: &DdlContext, table: &Table, column: &Column, ty: SqlType, using: Option<&Expr>) -> Result<String, Report> {
+    let columns: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
+    let name = &column.name;
+    if let Some(using) = using {
+        let text = stored_expression::stored_text(using, around)?;
+        sql::bind_expression(&text, &columns, ty, &around.settings).map_err(|e| {
+            let report = e.report();
+            if report.sqlstate != SqlState::DATATYPE_MISMATCH {
+                return report;
+            }
+            let message = format!("result of USING clause for column \"{name}\" cannot be cast automatically to type {ty}");
+            Report::new(SqlState::DATATYPE_MISMATCH, message).with_hint("You might need to add an explicit cast.")
+        })?;
+        return Ok(text);
+    }
+    let own = quote_ident(name);
+    sql::bind_expression(&own, &columns, ty, &around.settings).map_err(|_| {
+        let message = format!("column \"{name}\" cannot be cast automatically to type {ty}");
+        Report::new(SqlState::DATATYPE_MISMATCH, message).with_hint(format!("You might need to specify \"USING {own}::{ty}\"."))
+    })?;
+    Ok(own)
+}
+
+fn refuse_views(session: &SessionState, around: &DdlContext, table: &Table, attnum: i16) -> Result<(), Report> {
+    let column = table.column(attnum).map_or("", |c| c.name.as_str());
+    if let Some(policy) = policies_reading(&around.state, table.oid, Some(attnum)).first() {
+        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used in a policy definition")
+            .with_detail(format!("{} depends on column \"{column}\"", describe_policy(around, policy))));
+    }
+    let Some(view) = dependent_views(session, table, attnum).into_iter().next() else { return Ok(()) };
+    Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used by a view or rule")
+        .with_detail(format!("rule _RETURN on {} depends on column \"{column}\"", describe_relation(around, view.oid))))
+}
+
+/// The views that depend on a column.
+fn dependent_views(session: &SessionState, table: &Table, attnum: i16) -> Vec<Arc<View>> {
+    let views = session.state().views_of(table.oid);
+    views.into_iter().filter(|view| needs_column(session, &view.query, table.oid, attnum)).collect()
+}
+
+/// DROP COLUMN: its constraints and indexes go with it; what else depends on it goes by CASCADE alone.
+pub(super) async fn drop(session: &mut SessionState, oid: Oid, name: &str, if_exists: bool, cascade: bool) -> Result<(), Report> {
+    let around = DdlContext::of(session);
+    let table = around.state.table(oid).ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
+    let at = match column_index(&table, name) {
+        Ok(at) => at,
+        Err(error) if if_exists => {
+            session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message)));
+            return Ok(());
+        }
+        Err(error) => return Err(error),
+    };
+    let number = table.columns[at].attnum;
+    let changes = column_dependents(&around, session, &table, at, cascade)?;
+    if !changes.is_empty() && propose(session, around.state.version(), &changes).await?.is_none() {
+        return Err(too_many_attempts());
+    }
+    if table.partitioning.key_columns.contains(&number) {
+        return drop_key(session, oid, Some(number)).await;
+    }
+    redefine(session, oid, |table, around| Ok(without_column(table, number, around))).await
+}
+
+/// The changes that drop what depends on a column; 2BP01 when there are some and no CASCADE.
+fn column_dependents(
+    around: &DdlContext,
+    session: &mut SessionState,
+    table: &Table,
+    at: usize,
+    cascade: bool,
+) -> Result<Vec<Change>, Report> {
+    let column = &table.columns[at];
+    let what = format!("column {} of {}", quote_ident(&column.name), describe_relation(around, table.oid));
+    let (mut lines, mut names, mut views) = (Vec::new(), Vec::new(), Vec::new());
+    let generated = |c: &&Column| c.generated == Some(Generated::Stored);
+    for other in table.visible_columns().filter(generated).filter(|c| c.attnum != column.attnum) {
+        if names_of(other.default.as_deref().unwrap_or("NULL"), table, other.ty, around).contains(&column.attnum) {
+            if cascade {
+                return Err(Report::unsupported("dropping a column with the generated columns that are made of it"));
+            }
+            lines.push(format!("column {} of {} depends on {what}", quote_ident(&other.name), describe_relation(around, table.oid)));
+        }
+    }
+    let is_other = |child: &Table, key: &ForeignKey| child.oid != table.oid || !key.columns.contains(&column.attnum);
+    let depends = |child: &Table, key: &ForeignKey| key.referenced_columns.contains(&column.attnum) && is_other(child, key);
+    let keys = referencing_keys(around, table, &what, depends);
+    lines.extend(keys.iter().map(|key| key.line(around)));
+    names.extend(keys.iter().map(|key| key.described(around)));
+    for trigger in triggers_on_column(table, column) {
+        let trigger = format!("trigger {} on {}", quote_ident(&trigger.name), describe_relation(around, table.oid));
+        lines.push(format!("{trigger} depends on {what}"));
+        names.push(trigger);
+    }
+    for view in dependent_views(session, table, column.attnum) {
+        lines.push(format!("{} depends on {what}", describe_relation(around, view.oid)));
+        let above = views_reading(&around.state, view.oid);
+        for dependent in &above {
+            lines.push(format!("{} depends on {}", describe_relation(around, dependent.view.oid), describe_relation(around, dependent.of)));
+        }
+        for gone in std::iter::once(view.oid).chain(above.iter().map(|d| d.view.oid)) {
+            if !views.contains(&gone) {
+                views.push(gone);
+                names.push(describe_relation(around, gone));
+            }
+        }
+    }
+    let reading = policies_reading(&around.state, table.oid, Some(column.attnum));
+    for policy in &reading {
+        let policy = describe_policy(around, policy);
+        lines.push(format!("{policy} depends on {what}"));
+        names.push(policy);
+    }
+    if !lines.is_empty() && !cascade {
+        return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, format!("cannot drop {what} because other objects depend on it"))
+            .with_detail(lines.join("\n"))
+            .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+    }
+    if !names.is_empty() {
+        session.notices.push(cascades_to(&names));
+    }
+    let mut changes = drop_foreign_keys(around, &keys)?;
+    changes.extend(reading.iter().map(|policy| RoleChange::DropPolicy(policy.oid).into()));
+    changes.extend(views.iter().map(|view| drop_view_change(&around.state, *view)));
+    Ok(changes)
+}
+
+/// Takes the primary key from a table, and one of its columns too, if given: the rows get a hidden row id.
+pub(super) async fn drop_key(session: &mut SessionState, oid: Oid, column: Option<i16>) -> Result<(), Report> {
+    let around = DdlContext::of(session);
+    rewrite(session, oid, |state, old| {
+        let mut table = old.clone();
+        let key = table.primary_key().map(|k| k.columns.clone()).unwrap_or_default();
+        table.uniques.retain(|u| u.enforced_by != Enforcement::TableKey);
+        let mut more = Vec::new();
+        if let Some(column) = column {
+            if table.partitioning.columns.contains(&column) && sorted(&table.partitioning.columns) != sorted(&key) {
+                return Err(Report::unsupported("dropping a column by which a table is cut"));
+            }
+            more = without_column(&mut table, column, &around);
+        }
+        let number = attnum(table.columns.len())?;
+        table.columns.push(row_id(number));
+        let is_dropped = |index: &Index| more.iter().any(|change| matches!(change, Change::DropIndex(oid) if *oid == index.oid));
+        // A local unique index holds only as long as equal values are in one partition.
+        let has_local_key = state.indexes_of(old).any(|index| index.unique && index.scope == IndexScope::Local && !is_dropped(index));
+        let stays =
+            has_local_key || table.partitioning.method == PartitionMethod::Range || sorted(&table.partitioning.columns) != sorted(&key);
+        if stays && column.is_some_and(|c| table.partitioning.columns.contains(&c)) {
+            return Err(Report::unsupported("dropping a column by which a table is cut"));
+        }
+        let mut columns = if stays { table.partitioning.columns.clone() } else { vec![number] };
+        let mut key_columns = columns.clone();
+        if stays {
+            key_columns.push(number);
+        }
+        columns.dedup();
+        let hashed = if table.partitioning.method == PartitionMethod::Hash { columns.len() } else { 0 };
+        let key = key_schema(&table.columns, &key_columns, hashed, table.partitioning.key.hash_buckets)?;
+        table.partitioning = Partitioning { columns, key_columns, key, ..table.partitioning.clone() };
+        let (dropped, more) = more.into_iter().partition::<Vec<_>, _>(|c| matches!(c, Change::DropIndex(_)));
+        let dropped = dropped.into_iter().filter_map(|c| if let Change::DropIndex(oid) = c { Some(oid) } else { None }).collect();
+        Ok(Rewrite { table, values: Vec::new(), fresh: Vec::new(), dropped, more, source: None })
+    })
+    .await
+    .map(|_| ())
+}
+
+fn sorted(attnums: &[i16]) -> Vec<i16> {
+    let mut sorted = attnums.to_vec();
+    sorted.sort_unstable();
+    sorted
+}
+
+/// RENAME COLUMN, in the table's own expressions too. Views keep the names that they know.
+pub(super) fn rename(table: &mut Table, old: &str, new: &str) -> Result<(), Report> {
+    let missing = |_| Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{old}\" does not exist"));
+    let at = column_index(table, old).map_err(missing)?;
+    if table.column_named(new).is_some() {
+        let message = format!("column \"{new}\" of relation \"{}\" already exists", table.name);
+        return Err(Report::new(SqlState::DUPLICATE_COLUMN, message));
+    }
+    for check in &mut table.checks {
+        check.expression = renamed_in(&check.expression, old, new)?;
+    }
+    for condition in table.triggers.iter_mut().filter_map(|trigger| trigger.condition.as_mut()) {
+        *condition = renamed_in(condition, old, new)?;
+    }
+    for column in table.columns.iter_mut().filter(|c| c.generated == Some(Generated::Stored)) {
+        if let Some(text) = &column.default {
+            column.default = Some(renamed_in(text, old, new)?);
+        }
+    }
+    new.clone_into(&mut table.columns[at].name);
+    Ok(())
+}

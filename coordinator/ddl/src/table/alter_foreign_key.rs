@@ -1,0 +1,166 @@
+//! ALTER TABLE … ADD FOREIGN KEY, VALIDATE CONSTRAINT, ALTER CONSTRAINT.
+//!
+//! When a key is added, both tables are locked against writers until the constraint is there, so that nobody has written rows that were not checked.
+//! Writers that planned before are refused, because the epochs of both tables rise.
+
+use std::sync::Arc;
+
+use catalog::changes::Change;
+use catalog::objects::{ForeignKey, Table};
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use executor::constraints::foreign_keys::violation_of_existing;
+use executor::inner_queries::rows_of;
+use executor::locks::lock_table::lock_table;
+use executor::session::SessionState;
+use rpc::worker_api::LockMode;
+use sqlparser::ast::ConstraintCharacteristics;
+use types::quoting::quote_ident;
+
+use crate::change::ids::Ids;
+use crate::change::proposal::{ATTEMPTS_MAX, propose, redefine, too_many_attempts, with_next_epochs};
+use crate::definition::foreign_key::{self, ForeignDraft};
+use crate::definition::table_builder::{NewTable, TableBuilder};
+use crate::lookup::context::DdlContext;
+use crate::table::alter_table;
+
+fn gone() -> Report {
+    Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile")
+}
+
+/// ADD FOREIGN KEY.
+pub(super) async fn add(session: &mut SessionState, oid: Oid, draft: &ForeignDraft, is_validated: bool) -> Result<(), Report> {
+    let mut locked = None;
+    for _ in 0..ATTEMPTS_MAX {
+        let around = DdlContext::of(session);
+        let table = around.state.table(oid).ok_or_else(gone)?;
+        let mut ids = Ids::take(session, 1).await?;
+        let new = NewTable { table: Table::clone(&table), indexes: Vec::new(), maps: Vec::new(), sequences: Vec::new() };
+        let mut key = TableBuilder::of(&around, &table, &mut ids).foreign_key(&new, draft)?;
+        key.is_validated = is_validated;
+        let parent = around.state.table(key.referenced).ok_or_else(gone)?;
+        // What has been locked stays locked.
+        if locked != Some(parent.storage) {
+            locked = Some(parent.storage);
+            lock_table(session, &around.state, &parent, LockMode::ShareRowExclusive).await?;
+        }
+        let mut changes = vec![Change::PutPartitionMap(with_next_epochs(&around.state, &table)?)];
+        if parent.oid != table.oid {
+            changes.push(Change::PutPartitionMap(with_next_epochs(&around.state, &parent)?));
+            changes.push(Change::AlterTable(Table::clone(&parent)));
+        }
+        let mut table = new.table;
+        table.foreign_keys.push(key.clone());
+        changes.push(Change::AlterTable(table));
+        if propose(session, around.state.version(), &changes).await?.is_some() {
+            return if is_validated { validate_rows(session, oid, &key).await } else { Ok(()) };
+        }
+    }
+    Err(too_many_attempts())
+}
+
+async fn set_validated(session: &SessionState, table: Oid, key: Oid) -> Result<(), Report> {
+    redefine(session, table, |table, _| {
+        table.foreign_keys.iter_mut().filter(|other| other.oid == key).for_each(|key| key.is_validated = true);
+        Ok(Vec::new())
+    })
+    .await
+}
+
+/// VALIDATE CONSTRAINT: what is written is checked already, so that the rows that were there are looked at.
+pub(super) async fn validate(session: &mut SessionState, table: Oid, name: &str) -> Result<(), Report> {
+    let found = session.state().table(table).ok_or_else(gone)?;
+    let Some(key) = found.foreign_keys.iter().find(|key| key.name == name) else {
+        if let Some(check) = found.checks.iter().find(|check| check.name == name) {
+            if check.not_valid {
+                alter_table::validate_check(session, &found, check).await?;
+                redefine(session, table, |table, _| {
+                    table.checks.iter_mut().filter(|other| other.oid == check.oid).for_each(|check| check.not_valid = false);
+                    Ok(Vec::new())
+                })
+                .await?;
+            }
+            return Ok(());
+        }
+        if found.uniques.iter().any(|unique| unique.name == name) {
+            let message = format!("constraint \"{name}\" of relation \"{}\" is not a foreign key or check constraint", found.name);
+            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        return Err(alter_table::missing_constraint(&found, name));
+    };
+    if key.is_validated {
+        return Ok(());
+    }
+    validate_rows(session, table, key).await?;
+    set_validated(session, table, key.oid).await
+}
+
+/// ALTER CONSTRAINT: when it is checked.
+pub(super) async fn alter(
+    session: &mut SessionState,
+    table: Oid,
+    name: &str,
+    characteristics: Option<&ConstraintCharacteristics>,
+) -> Result<(), Report> {
+    let (is_deferrable, initially_deferred) = foreign_key::deferral(characteristics)?;
+    redefine(session, table, |table, _| {
+        let others = table.checks.iter().map(|c| &c.name).chain(table.uniques.iter().map(|u| &u.name)).any(|other| other == name);
+        if others {
+            let message = format!("constraint \"{name}\" of relation \"{}\" is not a foreign key constraint", table.name);
+            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        let missing = alter_table::missing_constraint(table, name);
+        let key = table.foreign_keys.iter_mut().find(|key| key.name == name).ok_or(missing)?;
+        (key.is_deferrable, key.initially_deferred) = (is_deferrable, initially_deferred);
+        Ok(Vec::new())
+    })
+    .await
+}
+
+/// The violation of a row that is there, if there is one.
+async fn validate_rows(session: &mut SessionState, table: Oid, key: &ForeignKey) -> Result<(), Report> {
+    let state = session.state();
+    let child = state.table(table).ok_or_else(gone)?;
+    let parent = state.table(key.referenced).ok_or_else(gone)?;
+    check_rows(session, key, (&child, &source_of(session, &child, None)), (&parent, &source_of(session, &parent, None))).await
+}
+
+/// A table in FROM; one column may have another value there.
+pub(super) fn source_of(session: &SessionState, table: &Table, changed: Option<(&str, &str)>) -> String {
+    let schema = session.state().schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
+    let qualified = format!("ONLY {}.{}", quote_ident(&schema), quote_ident(&table.name));
+    let Some((column, value)) = changed else { return qualified };
+    let columns = table.visible_columns().map(|c| {
+        let name = quote_ident(&c.name);
+        if c.name == column { format!("{value} AS {name}") } else { name }
+    });
+    format!("(SELECT {} FROM {qualified})", columns.collect::<Vec<_>>().join(", "))
+}
+
+/// Looks for a row of the referencing table that violates a foreign key.
+pub(super) async fn check_rows(
+    session: &mut SessionState,
+    key: &ForeignKey,
+    (child, child_source): (&Arc<Table>, &str),
+    (parent, parent_source): (&Arc<Table>, &str),
+) -> Result<(), Report> {
+    let columns = |table: &Table, attnums: &[i16]| -> Vec<String> {
+        attnums.iter().filter_map(|attnum| table.column(*attnum)).map(|c| quote_ident(&c.name)).collect()
+    };
+    let (referencing, referenced) = (columns(child, &key.columns), columns(parent, &key.referenced_columns));
+    let pairs = referencing.iter().zip(&referenced).map(|(a, b)| format!("fk.{a} = pk.{b}"));
+    let not_null = referencing.iter().map(|a| format!("fk.{a} IS NOT NULL"));
+    let text = format!(
+        "SELECT {} FROM {child_source} fk LEFT JOIN {parent_source} pk ON {} WHERE pk.{} IS NULL AND ({}) LIMIT 1",
+        referencing.iter().map(|a| format!("fk.{a}")).collect::<Vec<_>>().join(", "),
+        pairs.collect::<Vec<_>>().join(" AND "),
+        referenced.first().cloned().unwrap_or_default(),
+        not_null.collect::<Vec<_>>().join(if key.is_full { " OR " } else { " AND " }),
+    );
+    let types: Vec<_> = key.columns.iter().filter_map(|attnum| child.column(*attnum)).map(|c| c.ty).collect();
+    match rows_of(session, &text, &types).await?.into_iter().next() {
+        Some(values) => Err(violation_of_existing(&session.state(), child, key, &values, session)?),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,403 @@
+//! What the actions of ALTER TABLE do to one table: one proposal for each.
+
+use catalog::changes::Change;
+use catalog::objects::{Check, Column, Enforcement, Generated, Index, Table};
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use common::types::SqlType;
+use executor::inner_queries::has_row;
+use executor::session::SessionState;
+use query::row_expression::RowExpression;
+use schema::names::folded;
+use schema::target_table::{check_domain, guard};
+use sql::alter_table_syntax::TableAction;
+use sqlparser::ast::{AlterTableOperation, DropBehavior, TableConstraint};
+use types::quoting::quote_ident;
+
+use crate::change::ids::Ids;
+use crate::change::proposal::{ATTEMPTS_MAX, propose, redefine, too_many_attempts, with_next_epochs};
+use crate::definition::draft::{CheckDraft, TableDraft};
+use crate::definition::ignored_options;
+use crate::definition::table_builder::TableBuilder;
+use crate::dependency::key_dependents::{cascade_to_foreign_keys, referencing_keys};
+use crate::expression::defaults::check_generated;
+use crate::expression::index_expression;
+use crate::lookup::context::DdlContext;
+use crate::lookup::descriptions::describe_relation;
+use crate::lookup::new_names::{constraint_names, refuse_taken_name};
+use crate::role::{owners, policies, roles};
+use crate::sequence::OwnedSequence;
+use crate::table::add_key::add_unique;
+use crate::table::{alter_children, alter_column, alter_foreign_key, identity, inherits, partitions, rewrite, typed_tables, using_index};
+use crate::trigger;
+
+/// Carries out an action on one table alone.
+pub(crate) async fn action(session: &mut SessionState, table: Oid, action: &TableAction) -> Result<(), Report> {
+    match action {
+        TableAction::Plain(operation) => plain(session, table, operation).await,
+        TableAction::SetType { column, ty, collation, using } => {
+            alter_column::set_type(session, table, &folded(column), (ty, collation.as_ref()), using.as_ref()).await
+        }
+        TableAction::AddIdentity { column, generated_as, options } => {
+            identity::add(session, table, &folded(column), *generated_as, options).await
+        }
+        TableAction::AlterIdentity { column, generated_as, options } => {
+            identity::alter(session, table, &folded(column), *generated_as, options).await
+        }
+        TableAction::DropIdentity { column, if_exists } => {
+            identity::drop_generated(session, table, &folded(column), *if_exists, true).await
+        }
+        TableAction::DropExpression { column, if_exists } => {
+            identity::drop_generated(session, table, &folded(column), *if_exists, false).await
+        }
+        TableAction::AlterConstraint { name, characteristics } => {
+            alter_foreign_key::alter(session, table, &folded(name), characteristics.as_ref()).await
+        }
+        TableAction::Inherit { parent, inherits } => inherits::alter(session, table, parent, *inherits).await,
+        TableAction::Of(of) => typed_tables::set(session, table, of.as_ref()).await,
+        TableAction::AttachPartition { partition, bound } => partitions::attach(session, table, partition, bound.as_deref()).await,
+        TableAction::DetachPartition { partition, finalize } => partitions::detach(session, table, partition, *finalize).await,
+        TableAction::OwnerTo(to) => roles::work_through(session, 0, |work, _| owners::give_table(work, table, to)).await,
+        TableAction::Triggers { which, state } => trigger::switch(session, table, which, *state).await,
+        TableAction::RowSecurity { enables, forces } => {
+            roles::work_through(session, 0, |work, _| policies::switch(work, table, *enables, *forces)).await
+        }
+        TableAction::Options(_) | TableAction::Storage { .. } => {
+            let state = session.state();
+            state.table(table).map_or(Ok(()), |table| ignored_options::check_table(&state, &table, action))
+        }
+        TableAction::Rule(name) => {
+            let table = session.state().table(table).map(|table| table.name.clone()).unwrap_or_default();
+            let message = format!("rule \"{}\" for relation \"{table}\" does not exist", folded(name));
+            Err(Report::new(SqlState::UNDEFINED_OBJECT, message))
+        }
+        other @ (TableAction::Rename(_) | TableAction::SetSchema(_) | TableAction::ForeignOptions(_)) => {
+            Err(Report::internal(format!("{} is no action beside others", other.words())))
+        }
+    }
+}
+
+/// The same for one that the parser has a tree for.
+pub(super) async fn plain(session: &mut SessionState, table: Oid, operation: &AlterTableOperation) -> Result<(), Report> {
+    match operation {
+        AlterTableOperation::AddConstraint { constraint, not_valid } => add_constraint(session, table, constraint, !not_valid).await,
+        AlterTableOperation::ValidateConstraint { name } => alter_foreign_key::validate(session, table, &folded(name)).await,
+        AlterTableOperation::AddColumn { column_def, if_not_exists, .. } => {
+            let if_not_exists = *if_not_exists;
+            let name = folded(&column_def.name);
+            let exists = session.state().table(table).is_some_and(|t| t.column_named(&name).is_some());
+            if exists && if_not_exists {
+                let table = session.state().table(table).map(|t| t.name.clone()).unwrap_or_default();
+                let message = format!("column \"{name}\" of relation \"{table}\" already exists, skipping");
+                session.notices.push(Report::new(SqlState::DUPLICATE_COLUMN, message));
+                return Ok(());
+            }
+            let mut draft = TableDraft::default();
+            add_column(session, table, column_def, &mut draft).await?;
+            for unique in draft.uniques {
+                add_unique(session, table, unique).await?;
+            }
+            for check in draft.checks {
+                Box::pin(alter_children::add_check(session, table, check, false)).await?;
+            }
+            for key in &draft.foreign_keys {
+                alter_foreign_key::add(session, table, key, true).await?;
+            }
+            Ok(())
+        }
+        AlterTableOperation::AlterColumn { column_name, op } => alter_column::alter(session, table, &folded(column_name), op).await,
+        AlterTableOperation::DropColumn { column_names, if_exists, drop_behavior, .. } => {
+            let cascade = matches!(drop_behavior, Some(DropBehavior::Cascade));
+            for name in column_names {
+                alter_column::drop(session, table, &folded(name), *if_exists, cascade).await?;
+            }
+            Ok(())
+        }
+        AlterTableOperation::DropConstraint { name, if_exists, drop_behavior } => {
+            let cascade = matches!(drop_behavior, Some(DropBehavior::Cascade));
+            drop_constraint(session, table, &folded(name), *if_exists, cascade).await
+        }
+        other => {
+            let other = other.clone();
+            redefine(session, table, move |table, around| simple(table, around, &other)).await
+        }
+    }
+}
+
+fn simple(table: &mut Table, around: &DdlContext, operation: &AlterTableOperation) -> Result<Vec<Change>, Report> {
+    match operation {
+        AlterTableOperation::RenameColumn { old_column_name, new_column_name } => {
+            let (old, new) = (folded(old_column_name), folded(new_column_name));
+            let indexes = match table.column_named(&old) {
+                Some(column) => index_expression::with_new_name(around, table, column, &new)?,
+                None => Vec::new(),
+            };
+            alter_column::rename(table, &old, &new)?;
+            Ok(indexes.into_iter().map(Change::AlterIndex).collect())
+        }
+        AlterTableOperation::RenameConstraint { old_name, new_name } => {
+            let (old, new) = (folded(old_name), folded(new_name));
+            rename_constraint(table, around, &old, new)
+        }
+        other => Err(Report::unsupported(format!("ALTER TABLE … {other}"))),
+    }
+}
+
+/// A unique constraint and its index have one name.
+fn rename_constraint(table: &mut Table, around: &DdlContext, old: &str, new: String) -> Result<Vec<Change>, Report> {
+    if constraint_names(table).any(|taken| *taken == new) {
+        let message = format!("constraint \"{new}\" for relation \"{}\" already exists", table.name);
+        return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
+    }
+    if let Some(check) = table.checks.iter_mut().find(|c| c.name == old) {
+        check.name = new;
+        return Ok(Vec::new());
+    }
+    if let Some(key) = table.foreign_keys.iter_mut().find(|key| key.name == old) {
+        key.name = new;
+        return Ok(Vec::new());
+    }
+    let schema = table.schema;
+    let Some(unique) = table.uniques.iter_mut().find(|u| u.name == old) else {
+        let message = format!("constraint \"{old}\" for table \"{}\" does not exist", table.name);
+        return Err(Report::new(SqlState::UNDEFINED_OBJECT, message));
+    };
+    refuse_taken_name(around, schema, &new)?;
+    unique.name.clone_from(&new);
+    Ok(match unique.enforced_by {
+        Enforcement::TableKey => Vec::new(),
+        Enforcement::Index(oid) => {
+            let index = around.state.index(oid).map(|i| Index { name: new, ..Index::clone(&i) });
+            index.into_iter().map(Change::AlterIndex).collect()
+        }
+    })
+}
+
+pub(super) fn missing_constraint(table: &Table, name: &str) -> Report {
+    Report::new(SqlState::UNDEFINED_OBJECT, format!("constraint \"{name}\" of relation \"{}\" does not exist", table.name))
+}
+
+async fn drop_constraint(session: &mut SessionState, oid: Oid, name: &str, if_exists: bool, cascade: bool) -> Result<(), Report> {
+    drop_keys_to(session, oid, name, cascade).await?;
+    let mut notice = None;
+    let mut is_key = false;
+    redefine(session, oid, |table, _| {
+        if let Some(at) = table.checks.iter().position(|c| c.name == name) {
+            table.checks.remove(at);
+            return Ok(Vec::new());
+        }
+        if let Some(at) = table.foreign_keys.iter().position(|key| key.name == name) {
+            table.foreign_keys.remove(at);
+            return Ok(Vec::new());
+        }
+        match table.uniques.iter().position(|u| u.name == name).map(|at| (at, table.uniques[at].enforced_by)) {
+            Some((_, Enforcement::TableKey)) => is_key = true,
+            Some((at, Enforcement::Index(index))) => {
+                table.uniques.remove(at);
+                table.forget_key_checks();
+                return Ok(vec![Change::DropIndex(index)]);
+            }
+            None if if_exists => {
+                let message = format!("{}, skipping", missing_constraint(table, name).message);
+                notice = Some(Report::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            }
+            None => return Err(missing_constraint(table, name)),
+        }
+        Ok(Vec::new())
+    })
+    .await?;
+    session.notices.extend(notice);
+    if is_key { alter_column::drop_key(session, oid, None).await } else { Ok(()) }
+}
+
+/// The foreign keys that rest on a unique constraint go before it.
+async fn drop_keys_to(session: &mut SessionState, oid: Oid, name: &str, cascade: bool) -> Result<(), Report> {
+    for _ in 0..ATTEMPTS_MAX {
+        let around = DdlContext::of(session);
+        let Some(table) = around.state.table(oid) else { return Ok(()) };
+        let Some(unique) = table.uniques.iter().find(|unique| unique.name == name) else { return Ok(()) };
+        let by = match unique.enforced_by {
+            Enforcement::TableKey => unique.oid,
+            Enforcement::Index(index) => index,
+        };
+        let keys = referencing_keys(&around, &table, &format!("index {name}"), |_, key| key.unique == by);
+        let what = format!("constraint {name} on {}", describe_relation(&around, oid));
+        let changes = cascade_to_foreign_keys(&around, session, &what, &keys, cascade)?;
+        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some() {
+            return Ok(());
+        }
+    }
+    Err(too_many_attempts())
+}
+
+/// Adds a column to one table; its constraints are left to the caller.
+pub(super) async fn add_column(
+    session: &mut SessionState,
+    table: Oid,
+    tree: &sqlparser::ast::ColumnDef,
+    out: &mut TableDraft,
+) -> Result<(), Report> {
+    for _ in 0..ATTEMPTS_MAX {
+        let around = DdlContext::of(session);
+        let table = around.state.table(table).ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
+        let mut table = Table::clone(&table);
+        let mut draft = TableDraft { columns: table.columns.clone(), ..TableDraft::default() };
+        draft.add_column(tree, &table.name, &around).map_err(|e| match e.sqlstate {
+            SqlState::DUPLICATE_COLUMN if e.message.ends_with("specified more than once") => {
+                let message = format!("column \"{}\" of relation \"{}\" already exists", folded(&tree.name), table.name);
+                Report { message, ..e }
+            }
+            _ => e,
+        })?;
+        let mut column = draft.columns.pop().ok_or_else(|| Report::internal("the new column has gone"))?;
+        let is_computed = !draft.sequences.is_empty() || column.generated.is_some() || is_volatile(&column, &around)?;
+        if is_computed {
+            around.refuse_used_rows(&table)?;
+            add_computed(session, &table, column, &draft.sequences, &around).await?;
+            (out.uniques, out.checks, out.foreign_keys) = (draft.uniques, draft.checks, draft.foreign_keys);
+            return Ok(());
+        }
+        column.missing = default_now(&column.default, column.ty, &around)?;
+        if !column.missing.is_null() {
+            around.refuse_used_rows(&table)?;
+        }
+        if column.not_null && column.missing.is_null() {
+            refuse_rows(session, &around, &table, &column.name).await?;
+        }
+        if let Some(guard) = guard(column.ty, column.domain, &around.settings)?
+            && let Err(violated) = check_domain(&guard, &column.missing)
+            && has_rows(session, &around, &table).await?
+        {
+            return Err(violated);
+        }
+        table.columns.push(column);
+        let epochs = with_next_epochs(&around.state, &table)?;
+        let changes = [Change::AlterTable(table), Change::PutPartitionMap(epochs)];
+        if propose(session, around.state.version(), &changes).await?.is_some() {
+            (out.uniques, out.checks, out.foreign_keys) = (draft.uniques, draft.checks, draft.foreign_keys);
+            return Ok(());
+        }
+    }
+    Err(too_many_attempts())
+}
+
+fn is_volatile(column: &Column, around: &DdlContext) -> Result<bool, Report> {
+    let Some(text) = &column.default else { return Ok(false) };
+    let bound = sql::bind_expression(text, &[], column.ty, &around.settings.for_definition()).map_err(|e| e.report())?;
+    Ok(bound.expr.is_volatile())
+}
+
+/// A column whose value differs from row to row: the rows are written anew.
+async fn add_computed(
+    session: &mut SessionState,
+    table: &Table,
+    column: Column,
+    sequences: &[OwnedSequence],
+    around: &DdlContext,
+) -> Result<(), Report> {
+    let mut ids = Ids::take(session, sequences.len().max(1)).await?;
+    let attnum = column.attnum;
+    let mut new = table.clone();
+    new.columns.push(column);
+    let mut builder = TableBuilder::of(around, table, &mut ids);
+    let made = sequences.iter().map(|owned| builder.owned_sequence(&mut new, owned)).collect::<Result<Vec<_>, _>>()?;
+    check_generated(&mut new.columns, |column| column.attnum == attnum, &around.settings)?;
+    // The sequence is there before the rows ask it.
+    if !made.is_empty() {
+        let changes: Vec<Change> = made.iter().cloned().map(Change::PutSequence).collect();
+        if propose(session, session.state().version(), &changes).await?.is_none() {
+            return Err(too_many_attempts());
+        }
+    }
+    let column = new.columns.pop().ok_or_else(|| Report::internal("the new column has gone"))?;
+    rewrite::rewrite(session, table.oid, |_, old| {
+        let mut table = old.clone();
+        if table.columns.len() + 1 != usize::try_from(attnum).unwrap_or(0) {
+            return Err(too_many_attempts());
+        }
+        let fresh = if column.generated == Some(Generated::Stored) { Vec::new() } else { vec![attnum] };
+        table.columns.push(column);
+        Ok(rewrite::Rewrite { table, values: Vec::new(), fresh, dropped: Vec::new(), more: Vec::new(), source: None })
+    })
+    .await
+    .map(|_| ())
+}
+
+/// What rows that are there already read in a new column.
+fn default_now(default: &Option<String>, ty: SqlType, around: &DdlContext) -> Result<Datum, Report> {
+    match default {
+        None => Ok(Datum::Null),
+        Some(text) => {
+            let bound = sql::bind_expression(text, &[], ty, &around.settings.for_definition()).map_err(|e| e.report())?;
+            if bound.expr.is_volatile() {
+                return Err(Report::unsupported("ADD COLUMN with a volatile default"));
+            }
+            RowExpression::compile(&bound.expr, &[], &[], ty, &around.settings)?.evaluate(&[], &[])
+        }
+    }
+}
+
+pub(super) async fn has_rows(session: &mut SessionState, around: &DdlContext, table: &Table) -> Result<bool, Report> {
+    let schema = around.state.schema(table.schema).map(|s| quote_ident(&s.name)).unwrap_or_default();
+    has_row(session, &format!("SELECT 1 FROM ONLY {schema}.{} LIMIT 1", quote_ident(&table.name))).await
+}
+
+async fn refuse_rows(session: &mut SessionState, around: &DdlContext, table: &Table, column: &str) -> Result<(), Report> {
+    if has_rows(session, around, table).await? {
+        let message = format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
+        return Err(Report::new(SqlState::NOT_NULL_VIOLATION, message));
+    }
+    Ok(())
+}
+
+async fn add_constraint(session: &mut SessionState, table: Oid, tree: &TableConstraint, is_validated: bool) -> Result<(), Report> {
+    if let TableConstraint::UniqueUsingIndex(given) | TableConstraint::PrimaryKeyUsingIndex(given) = tree {
+        return using_index::add(session, table, given, matches!(tree, TableConstraint::PrimaryKeyUsingIndex(_))).await;
+    }
+    if !is_validated && matches!(tree, TableConstraint::Unique(_) | TableConstraint::PrimaryKey(_)) {
+        let kind = if matches!(tree, TableConstraint::Unique(_)) { "UNIQUE" } else { "PRIMARY KEY" };
+        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{kind} constraints cannot be marked NOT VALID")));
+    }
+    let mut draft = TableDraft::default();
+    draft.add_constraint(tree)?;
+    for unique in std::mem::take(&mut draft.uniques) {
+        add_unique(session, table, unique).await?;
+    }
+    for check in std::mem::take(&mut draft.checks) {
+        add_check(session, table, CheckDraft { not_valid: !is_validated, ..check }).await?;
+    }
+    for key in &draft.foreign_keys {
+        alter_foreign_key::add(session, table, key, is_validated).await?;
+    }
+    Ok(())
+}
+
+/// A CHECK constraint holds for all rows before it is there, unless it is added as NOT VALID.
+pub(super) async fn add_check(session: &mut SessionState, table: Oid, draft: CheckDraft) -> Result<Check, Report> {
+    let around = DdlContext::of(session);
+    let found = around.state.table(table).ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))?;
+    let mut ids = Ids::take(session, 1).await?;
+    let check = TableBuilder::of(&around, &found, &mut ids).check(&found, draft)?;
+    redefine(session, table, |table, _| {
+        table.checks.push(check.clone());
+        Ok(Vec::new())
+    })
+    .await?;
+    if !check.not_valid {
+        validate_check(session, &found, &check).await?;
+    }
+    Ok(check)
+}
+
+/// Refuses a condition that some row does not fulfil.
+pub(super) async fn validate_check(session: &mut SessionState, table: &Table, check: &Check) -> Result<(), Report> {
+    let schema = session.state().schema(table.schema).map(|s| quote_ident(&s.name)).unwrap_or_default();
+    let probe = format!("SELECT 1 FROM ONLY {schema}.{} WHERE NOT ({}) LIMIT 1", quote_ident(&table.name), check.expression);
+    if has_row(session, &probe).await? {
+        let message = format!("check constraint \"{}\" of relation \"{}\" is violated by some row", check.name, table.name);
+        return Err(Report::new(SqlState::CHECK_VIOLATION, message));
+    }
+    Ok(())
+}

@@ -1,0 +1,304 @@
+//! CREATE TABLE and CREATE TABLE AS.
+
+use std::sync::Arc;
+
+use catalog::changes::Change;
+use catalog::objects::{Column, Inheritance, Materialized, Table};
+use catalog::partitions::PartitionBound;
+use catalog::temporary::OnCommit;
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use executor::prepared::Prepared;
+use executor::result::StatementResult;
+use executor::session::{SessionState, temporary_tables};
+use sql::bound::BoundStatement;
+use sql::partition_clause::{Method, PartitionClause};
+use sql::table_syntax::{LIKE_COLUMN, TYPE_COLUMN, like_of};
+use sqlparser::ast::{CreateTable, ObjectName, Query, Statement};
+
+use crate::change::ids::Ids;
+use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
+use crate::change::temporary_schema::prepare_temporary_schema;
+use crate::definition::draft::{self, TableDraft};
+use crate::definition::like;
+use crate::definition::partition_key::partition_key;
+use crate::definition::storage_parameters::{self, partition_options, table_parameters};
+use crate::definition::table_builder::{NewTable, TableBuilder};
+use crate::expression::stored_query::stored_query;
+use crate::lookup::columns::attnum;
+use crate::lookup::context::DdlContext;
+use crate::lookup::new_names::is_name_taken;
+use crate::lookup::relations::missing_relation;
+use crate::table::{create_as_execute, inherits, partitions};
+
+pub(crate) async fn execute(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    create: &CreateTable,
+    clause: Option<&PartitionClause>,
+) -> Result<StatementResult, Report> {
+    let resolved = create_as_execute::resolved(session, create)?;
+    let create = resolved.as_ref().unwrap_or(create);
+    refuse_unknown(create)?;
+    match (define(session, prepared, create, clause, None).await?, &create.query) {
+        (Some(_), Some(query)) => fill(session, create, query).await,
+        _ => Ok(StatementResult::Command("CREATE TABLE".into())),
+    }
+}
+
+/// The table of a materialized view, without rows; `None` when there is something of the name already.
+pub(crate) async fn materialized(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    create: &CreateTable,
+    query: &Query,
+    options: Vec<(String, String)>,
+) -> Result<Option<Oid>, Report> {
+    define(session, prepared, create, None, Some((query, options))).await
+}
+
+fn existing(session: &SessionState, name: &ObjectName) -> Result<Oid, Report> {
+    Ok(DdlContext::of(session).table(name)?.ok_or_else(|| missing_relation(name))?.oid)
+}
+
+/// Makes the table; `None` when there is something of the name already, and that is no error.
+async fn define(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    create: &CreateTable,
+    clause: Option<&PartitionClause>,
+    materialized: Option<(&Query, Vec<(String, String)>)>,
+) -> Result<Option<Oid>, Report> {
+    let temporary = prepare_temporary_schema(session, &create.name, create.temporary).await?;
+    let on_commit = on_commit(create, temporary)?;
+    let options = match &materialized {
+        Some((_, options)) => options.clone(),
+        None => table_parameters(&create.table_options)?,
+    };
+    let declared = storage_parameters::clause(clause, &options)?;
+    let clause = declared.as_ref().filter(|clause| clause.method != Method::List);
+    for _ in 0..ATTEMPTS_MAX {
+        let whole = match &create.partition_of {
+            Some(name) => Some(partitions::prepare(session, existing(session, name)?).await?),
+            None => None,
+        };
+        let around = DdlContext::of(session);
+        let (schema, name) = around.new_name(&create.name, temporary)?;
+        if is_name_taken(&around.state, schema.oid, &name) {
+            let report = Report::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists"));
+            if create.if_not_exists {
+                session.notices.push(Report { message: format!("{}, skipping", report.message), ..report });
+                return Ok(None);
+            }
+            return Err(report);
+        }
+        let draft = draft(session, prepared, (create, whole.as_deref()), &name, &around)?;
+        let of_type = draft.of_type;
+        let (draft, ancestry) = Ancestry::of(session, &around, create, (draft, &name), (whole, temporary)).await?;
+        let mut wish = partition_options(&options, clause, &around)?;
+        if temporary && clause.is_none() && wish.colocate_with.is_none() {
+            wish.partitions.get_or_insert(1);
+        }
+        let count = wish.partitions.map_or(1, |n| usize::try_from(n).unwrap_or(usize::MAX)).max(clause.map_or(1, |c| c.splits.len() + 1));
+        let count = wish.colocate_with.as_ref().and_then(|t| around.state.partition_map(t.storage)).map_or(count, |m| m.partitions.len());
+        let mut ids = Ids::take(session, draft.ids_needed(count) + ancestry.ids_needed()).await?;
+        let builder = TableBuilder {
+            state: &around.state,
+            settings: &around.settings,
+            schema: schema.oid,
+            name: &name,
+            ids: &mut ids,
+            wish,
+            taken: Vec::new(),
+        };
+        let NewTable { mut table, indexes, maps, sequences } = builder.define(draft, options.clone())?;
+        // The changes that make indexes name them in the table.
+        table.indexes.clear();
+        table.on_commit = on_commit;
+        table.of_type = of_type;
+        table.partition_key = partition_key(declared.as_ref(), &options, &table)?;
+        let of_parent = ancestry.settle(&around, &mut table, &mut ids)?;
+        table.materialized = match &materialized {
+            Some((query, _)) => Some(Materialized { query: stored_query(session, &around, query)?, is_populated: false }),
+            None => None,
+        };
+        let oid = table.oid;
+        let changes = std::iter::once(Change::CreateTable(table))
+            .chain(indexes.into_iter().map(Change::CreateIndex))
+            .chain(maps.into_iter().map(Change::PutPartitionMap))
+            .chain(sequences.into_iter().map(Change::PutSequence))
+            .chain(of_parent);
+        if propose(session, around.state.version(), &changes.collect::<Vec<_>>()).await?.is_some() {
+            session.notices.extend(ancestry.notices);
+            if on_commit.is_some() {
+                temporary_tables::note_work(session, None);
+            }
+            return Ok(Some(oid));
+        }
+    }
+    Err(too_many_attempts())
+}
+
+/// What a new table inherits from.
+struct Ancestry {
+    /// The tables of INHERITS, or the one of PARTITION OF.
+    parents: Vec<Arc<Table>>,
+    /// Of a partition.
+    bound: Option<PartitionBound>,
+    notices: Vec<Report>,
+}
+
+impl Ancestry {
+    /// With the definition that comes of it; `whole` is the table of PARTITION OF.
+    async fn of(
+        session: &mut SessionState,
+        around: &DdlContext,
+        create: &CreateTable,
+        (draft, name): (TableDraft, &str),
+        (whole, temporary): (Option<Arc<Table>>, bool),
+    ) -> Result<(TableDraft, Self), Report> {
+        if let Some(whole) = whole {
+            partitions::refuse_persistence(around, &whole, temporary, "create")?;
+            let bound = partitions::bound(session, &whole, name, create.for_values.as_ref()).await?;
+            let draft = partitions::complete(draft, name, &whole, around)?;
+            return Ok((draft, Self { parents: vec![whole], bound: Some(bound), notices: Vec::new() }));
+        }
+        let parents = inherits::parents(around, create.inherits.as_deref().unwrap_or_default(), temporary)?;
+        if parents.is_empty() {
+            return Ok((draft, Self { parents, bound: None, notices: Vec::new() }));
+        }
+        let mut notices = Vec::new();
+        let merged = inherits::merge(draft, name, &parents, &mut notices);
+        if merged.is_err() {
+            session.notices.append(&mut notices);
+        }
+        Ok((merged?, Self { parents, bound: None, notices }))
+    }
+
+    fn whole(&self) -> Option<&Arc<Table>> {
+        self.parents.first().filter(|_| self.bound.is_some())
+    }
+
+    fn ids_needed(&self) -> usize {
+        self.whole().map_or(0, |whole| whole.foreign_keys.len())
+    }
+
+    /// Says it in the table; gives the changes of the partitioned one.
+    fn settle(&self, around: &DdlContext, table: &mut Table, ids: &mut Ids) -> Result<Vec<Change>, Report> {
+        table.parents = self.parents.iter().map(|parent| parent.oid).collect();
+        table.partition_bound.clone_from(&self.bound);
+        let Some(whole) = self.whole() else { return Ok(Vec::new()) };
+        let keys = partitions::foreign_keys(whole, table, ids)?;
+        table.foreign_keys.extend(keys);
+        partitions::divided(around, whole)
+    }
+}
+
+/// What ON COMMIT says, which only a temporary table may have.
+fn on_commit(create: &CreateTable, temporary: bool) -> Result<Option<OnCommit>, Report> {
+    if create.on_commit.is_some() && !temporary {
+        return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, "ON COMMIT can only be used on temporary tables"));
+    }
+    Ok(match create.on_commit {
+        Some(sqlparser::ast::OnCommit::DeleteRows) => Some(OnCommit::DeleteRows),
+        Some(sqlparser::ast::OnCommit::Drop) => Some(OnCommit::Drop),
+        Some(sqlparser::ast::OnCommit::PreserveRows) | None => None,
+    })
+}
+
+fn refuse_unknown(create: &CreateTable) -> Result<(), Report> {
+    let refused = [
+        (create.like.is_some(), "CREATE TABLE … LIKE"),
+        (create.or_replace, "CREATE OR REPLACE TABLE"),
+        (create.external, "CREATE EXTERNAL TABLE"),
+    ];
+    match refused.iter().find(|(is_there, _)| *is_there) {
+        Some((_, what)) => Err(Report::unsupported(what)),
+        None => Ok(()),
+    }
+}
+
+/// The table as the statement says it; `whole` is that of PARTITION OF, which has the columns.
+fn draft(
+    session: &SessionState,
+    prepared: &Prepared,
+    (create, whole): (&CreateTable, Option<&Table>),
+    name: &str,
+    around: &DdlContext,
+) -> Result<TableDraft, Report> {
+    let mut draft = TableDraft::default();
+    for (at, column) in whole.iter().flat_map(|whole| whole.visible_columns()).enumerate() {
+        let plain = Column { attnum: attnum(at)?, default: None, generated: None, ..column.clone() };
+        draft.columns.push(Column { inheritance: Inheritance::default(), ..plain });
+    }
+    if let Some(query) = &create.query {
+        let parsed = prepared.statement.with_statement(Statement::Query(query.clone()));
+        let bound = session.prepare(&parsed, Vec::new())?;
+        let main = if let BoundStatement::Parts(parts) = &bound.bound.statement { &parts.main } else { &bound.bound.statement };
+        let BoundStatement::Query { query, .. } = main else {
+            return Err(Report::unsupported("CREATE TABLE AS of something that is no query"));
+        };
+        for (at, column) in query.columns.iter().enumerate() {
+            let shown = create.columns.get(at).map_or_else(|| column.name.clone(), |c| schema::names::folded(&c.name));
+            if draft.columns.iter().any(|c| c.name == shown) {
+                return Err(Report::new(SqlState::DUPLICATE_COLUMN, format!("column \"{shown}\" specified more than once")));
+            }
+            draft::refuse_pseudo_type(&shown, column.ty)?;
+            draft.columns.push(Column {
+                attnum: attnum(at)?,
+                name: shown,
+                ty: column.ty,
+                not_null: false,
+                default: None,
+                missing: common::datum::Datum::Null,
+                dropped: false,
+                hidden: false,
+                domain: column.ty.alias_oid(),
+                generated: None,
+                collation: column.collation,
+                inheritance: Inheritance::default(),
+            });
+        }
+        return Ok(draft);
+    }
+    for column in &create.columns {
+        match like_of(&column.data_type).filter(|_| column.name.value == LIKE_COLUMN) {
+            Some(like) => like::expand(&mut draft, &like, around)?,
+            None if column.name.value == TYPE_COLUMN => draft.add_type(&column.data_type, around)?,
+            None if draft.of_type.is_some() || whole.is_some() => draft.add_options(column, name, around)?,
+            None => draft.add_column(column, name, around)?,
+        }
+    }
+    for constraint in &create.constraints {
+        draft.add_constraint(constraint)?;
+    }
+    if whole.is_some() {
+        // The others are as the partitioned table has them.
+        draft.columns.retain(|column| create.columns.iter().any(|said| schema::names::folded(&said.name) == column.name));
+    }
+    Ok(draft)
+}
+
+/// The rows of CREATE TABLE AS.
+async fn fill(session: &mut SessionState, create: &CreateTable, query: &Query) -> Result<StatementResult, Report> {
+    if create.with_data.as_ref().is_some_and(|w| w.to_string().contains("NO DATA")) {
+        return Ok(StatementResult::Command("CREATE TABLE AS".into()));
+    }
+    // Changes in WITH stand before the whole statement.
+    let with = query.with.as_ref().filter(|with| with.cte_tables.iter().any(sql::is_change));
+    let text = match with {
+        Some(with) => format!("{with} INSERT INTO {} {}", create.name, Query { with: None, ..query.clone() }),
+        None => format!("INSERT INTO {} {query}", create.name),
+    };
+    let parsed = sql::parse::parse_generated(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
+    let mut insert = Prepared::bind(session, &parsed, Vec::new())?;
+    insert.allow_insert(session);
+    match executor::execute::execute_inside(session, &Arc::new(insert)).await? {
+        StatementResult::Command(tag) => {
+            let count = tag.rsplit(' ').next().unwrap_or("0").to_owned();
+            Ok(StatementResult::Command(format!("SELECT {count}")))
+        }
+        _ => Ok(StatementResult::Command("SELECT 0".into())),
+    }
+}

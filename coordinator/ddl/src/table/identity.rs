@@ -1,0 +1,120 @@
+//! Identity columns in ALTER TABLE, and generated ones that become plain.
+
+use catalog::changes::Change;
+use catalog::objects::Generated;
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use executor::session::SessionState;
+use sql::sequence_syntax::SequenceOptions;
+use sqlparser::ast::GeneratedAs;
+
+use crate::change::ids::Ids;
+use crate::change::proposal::redefine;
+use crate::definition::draft::identity_kind;
+use crate::definition::table_builder::TableBuilder;
+use crate::lookup::columns::column_index;
+use crate::lookup::new_names::refuse_taken_name;
+use crate::sequence::{self, OwnedSequence};
+
+/// ADD GENERATED … AS IDENTITY: the column's values are a sequence's from now on.
+pub(super) async fn add(
+    session: &mut SessionState,
+    table: Oid,
+    name: &str,
+    generated_as: GeneratedAs,
+    options: &SequenceOptions,
+) -> Result<(), Report> {
+    let mut ids = Ids::take(session, 1).await?;
+    redefine(session, table, |table, around| {
+        let at = column_index(table, name)?;
+        let column = &mut table.columns[at];
+        let unfit = |what: &str| {
+            let message = format!("column \"{name}\" of relation \"{}\" {what}", table.name);
+            Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+        };
+        if !column.not_null {
+            return unfit("must be declared NOT NULL before identity can be added");
+        }
+        if column.generated.is_some_and(Generated::is_identity) {
+            return unfit("is already an identity column");
+        }
+        if column.default.is_some() {
+            return unfit("already has a default value");
+        }
+        column.generated = Some(identity_kind(column.ty, generated_as)?);
+        let owned = OwnedSequence { column: name.to_owned(), ty: column.ty, options: options.clone(), is_identity: true };
+        let before = table.clone();
+        let sequence = TableBuilder::of(around, &before, &mut ids).owned_sequence(table, &owned)?;
+        refuse_taken_name(around, sequence.schema, &sequence.name)?;
+        Ok(vec![Change::PutSequence(sequence)])
+    })
+    .await
+}
+
+/// ALTER COLUMN … SET GENERATED, SET with an option of its sequence, RESTART.
+pub(super) async fn alter(
+    session: &mut SessionState,
+    table: Oid,
+    name: &str,
+    generated_as: Option<GeneratedAs>,
+    options: &SequenceOptions,
+) -> Result<(), Report> {
+    if options.owned_by.is_some() || options.ty.is_some() {
+        let option = if options.ty.is_some() { "as" } else { "owned_by" };
+        return Err(Report::new(SqlState::SYNTAX_ERROR, format!("sequence option \"{option}\" not supported here")));
+    }
+    let mut sequence = None;
+    redefine(session, table, |table, around| {
+        let at = column_index(table, name)?;
+        let column = &mut table.columns[at];
+        if !column.generated.is_some_and(Generated::is_identity) {
+            let message = format!("column \"{name}\" of relation \"{}\" is not an identity column", table.name);
+            return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        if let Some(generated_as) = generated_as {
+            column.generated = Some(identity_kind(column.ty, generated_as)?);
+        }
+        let attnum = column.attnum;
+        let is_its = |owner: catalog::objects::SequenceOwner| owner.is_identity && owner.attnum == attnum;
+        sequence = around.state.sequences_of(table.oid).find(|sequence| sequence.owner.is_some_and(is_its)).map(|sequence| sequence.oid);
+        Ok(Vec::new())
+    })
+    .await?;
+    if let Some(sequence) = sequence.filter(|_| *options != SequenceOptions::default()) {
+        sequence::alter_by_oid(session, sequence, options).await?;
+    }
+    Ok(())
+}
+
+/// DROP IDENTITY, and DROP EXPRESSION: the values that are there stay.
+pub(super) async fn drop_generated(
+    session: &mut SessionState,
+    table: Oid,
+    column: &str,
+    if_exists: bool,
+    identity: bool,
+) -> Result<(), Report> {
+    let mut notice = None;
+    redefine(session, table, |table, around| {
+        let at = column_index(table, column)?;
+        let is_it = table.columns[at].generated.is_some_and(|g| g.is_identity() == identity);
+        if !is_it {
+            let what = if identity { "an identity column" } else { "a stored generated column" };
+            let message = format!("column \"{column}\" of relation \"{}\" is not {what}", table.name);
+            if if_exists {
+                notice = Some(Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("{message}, skipping")));
+                return Ok(Vec::new());
+            }
+            return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        table.columns[at].generated = None;
+        table.columns[at].default = None;
+        let attnum = table.columns[at].attnum;
+        let owned = around.state.sequences_of(table.oid).filter(|s| s.owner.is_some_and(|o| o.attnum == attnum && o.is_identity));
+        Ok(owned.map(|s| Change::DropSequence(s.oid)).collect())
+    })
+    .await?;
+    session.notices.extend(notice);
+    Ok(())
+}

@@ -1,0 +1,214 @@
+//! Table rewrites, for changes that affect the stored rows: a new column type, a new column whose value differs by row, a dropped primary key.
+//!
+//! The table is locked until the end of the transaction. A transient table gets the new definition and is filled by INSERT … SELECT, so casts,
+//! defaults, generated columns, checks and unique indexes behave as usual. The two then exchange their key spaces, and the transient table is
+//! dropped with the old rows. All of this stays among the transaction's pending catalog changes, so others see the old rows until it commits.
+
+use std::sync::Arc;
+
+use catalog::changes::Change;
+use catalog::objects::{Column, Enforcement, Index, IndexScope, IndexState, PartitionMap, Table};
+use catalog::placement;
+use catalog::shadow::own_name;
+use catalog::state::CatalogState;
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use executor::result::StatementResult;
+use executor::session::SessionState;
+use executor::session::definer::prepare_as_server;
+use partition::key::{KeyColumn, KeySchema};
+use types::quoting::quote_ident;
+
+use crate::change::ids::Ids;
+use crate::change::proposal::propose_now;
+use crate::change::table_locks::locked;
+use crate::definition::table_builder::{key_column, ordered};
+use crate::expression::index_expression::bound_again;
+
+/// What becomes of a table.
+pub(crate) struct Rewrite {
+    /// The new definition; its storage and its indexes are still the old ones.
+    pub(crate) table: Table,
+    /// SQL over the old row for columns that do not stay as they are, by attnum.
+    pub(crate) values: Vec<(i16, String)>,
+    /// Columns that take their defaults, by attnum.
+    pub(crate) fresh: Vec<i16>,
+    /// Indexes that go.
+    pub(crate) dropped: Vec<Oid>,
+    /// What else changes with it.
+    pub(crate) more: Vec<Change>,
+    /// The query whose rows come in place of the old ones.
+    pub(crate) source: Option<String>,
+}
+
+/// The hidden table and its indexes, beside those whose place they take.
+struct Hidden {
+    table: Table,
+    indexes: Vec<(Arc<Index>, Index)>,
+    maps: Vec<PartitionMap>,
+}
+
+/// Gives a table another definition and its rows another form, or other rows; answers how many there are.
+pub(crate) async fn rewrite(
+    session: &mut SessionState,
+    oid: Oid,
+    plan: impl FnOnce(&Arc<CatalogState>, &Table) -> Result<Rewrite, Report>,
+) -> Result<u64, Report> {
+    let old = locked(session, oid).await?;
+    let state = session.state();
+    let rewrite = plan(&state, &old)?;
+    let hidden = hidden(session, &state, &old, &rewrite).await?;
+    let mut changes = vec![Change::CreateTable(Table { indexes: Vec::new(), ..hidden.table.clone() })];
+    changes.extend(hidden.indexes.iter().map(|(_, index)| Change::CreateIndex(index.clone())));
+    changes.extend(hidden.maps.iter().cloned().map(Change::PutPartitionMap));
+    propose_now(session, &changes).await?;
+    let count = fill(session, &old, &hidden.table, &rewrite).await.map_err(|error| named_as(error, &hidden, &old.name))?;
+    propose_now(session, &exchange(&old, &hidden, rewrite)).await?;
+    Ok(count)
+}
+
+async fn hidden(session: &SessionState, state: &CatalogState, old: &Table, rewrite: &Rewrite) -> Result<Hidden, Report> {
+    let no_map = || Report::internal("a table has no partition map");
+    let map = state.partition_map(old.storage).ok_or_else(no_map)?;
+    let kept: Vec<Arc<Index>> = state.indexes_of(old).filter(|i| !rewrite.dropped.contains(&i.oid)).cloned().collect();
+    let parts: usize = kept.iter().map(|i| 2 + state.partition_map(i.storage).map_or(0, |m| m.partitions.len())).sum();
+    let mut ids = Ids::take(session, 2 + map.partitions.len() + parts).await?;
+    let oid = ids.oid()?;
+    let storage = ids.relation()?;
+    let mut maps = vec![placement::colocate(&map, storage, ids.run(map.partitions.len())?)];
+    let name = format!("\u{1}rewrite of {}", old.oid);
+    // The rows reference what they have referenced before, may go on violating what was not validated, and no trigger fires for them.
+    let mut table = Table {
+        oid,
+        storage,
+        name: name.clone(),
+        foreign_keys: Vec::new(),
+        triggers: Vec::new(),
+        materialized: None,
+        parents: Vec::new(),
+        partition_key: None,
+        partition_bound: None,
+        checks: rewrite.table.checks.iter().filter(|check| !check.not_valid).cloned().collect(),
+        ..rewrite.table.clone()
+    };
+    let mut indexes = Vec::with_capacity(kept.len());
+    for (at, index) in kept.into_iter().enumerate() {
+        let mut new = retyped(&bound_again(&index, &table.columns, &session.expression_settings())?, &table.columns)?;
+        new.oid = ids.oid()?;
+        new.storage = ids.relation()?;
+        new.table = oid;
+        new.name = format!("{name} {at}");
+        new.state = IndexState::Ready;
+        if let Some(map) = state.partition_map(index.storage) {
+            maps.push(placement::colocate(&map, new.storage, ids.run(map.partitions.len())?));
+        }
+        for unique in &mut table.uniques {
+            if unique.enforced_by == Enforcement::Index(index.oid) {
+                unique.enforced_by = Enforcement::Index(new.oid);
+            }
+        }
+        indexes.push((index, new));
+    }
+    Ok(Hidden { table, indexes, maps })
+}
+
+/// The index over columns of these types.
+fn retyped(index: &Index, columns: &[Column]) -> Result<Index, Report> {
+    if !index.has_entries() {
+        return Ok(index.clone());
+    }
+    let with_order = |old: &KeySchema| -> Result<_, Report> {
+        let key = index.columns.iter().map(|column| {
+            let plain = match &column.expression {
+                Some(expression) => ordered(expression.ty)?,
+                None => key_column(columns, column.attnum)?,
+            };
+            Ok(KeyColumn { descending: column.descending, nulls_first: column.nulls_first, ..plain })
+        });
+        Ok(KeySchema { columns: key.collect::<Result<_, Report>>()?, hash_columns: old.hash_columns, hash_buckets: old.hash_buckets })
+    };
+    let mut new = index.clone();
+    new.key = with_order(&index.key)?;
+    if let IndexScope::Global { partitioning, .. } = &mut new.scope {
+        partitioning.key = with_order(&partitioning.key)?;
+    }
+    Ok(new)
+}
+
+/// INSERT INTO hidden SELECT … FROM old.
+async fn fill(session: &mut SessionState, old: &Table, hidden: &Table, rewrite: &Rewrite) -> Result<u64, Report> {
+    let quoted = |oid: Oid| format!("\"{}\"", oid.reference());
+    let (mut names, mut values) = (Vec::new(), Vec::new());
+    for column in hidden.visible_columns() {
+        let is_stored = column.generated == Some(catalog::objects::Generated::Stored);
+        if is_stored || rewrite.fresh.contains(&column.attnum) {
+            continue;
+        }
+        names.push(quote_ident(&column.name));
+        let value = rewrite.values.iter().find(|(attnum, _)| *attnum == column.attnum).map(|(_, value)| value.clone());
+        let own = old.column(column.attnum).map(|c| quote_ident(&c.name)).unwrap_or_default();
+        values.push(value.unwrap_or(own));
+    }
+    if names.is_empty() {
+        return Err(Report::unsupported("rewriting a table without other columns"));
+    }
+    let own = || format!("SELECT {} FROM ONLY {}", values.join(", "), quoted(old.oid));
+    let source = rewrite.source.clone().unwrap_or_else(own);
+    let text = format!("INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE {source}", quoted(hidden.oid), names.join(", "));
+    let parsed = sql::parse::parse_generated(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?.own();
+    // The table's own rows are all there, whatever its owner may see of them.
+    let insert = match rewrite.source {
+        Some(_) => session.prepare(&parsed, Vec::new())?,
+        None => prepare_as_server(session, &parsed, Vec::new())?,
+    };
+    match executor::execute::execute_inside(session, &insert).await? {
+        StatementResult::Command(tag) => Ok(tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0)),
+        _ => Ok(0),
+    }
+}
+
+/// The two tables exchange their key spaces; the old one takes the new definition.
+fn exchange(old: &Table, hidden: &Hidden, rewrite: Rewrite) -> Vec<Change> {
+    let pairs = hidden.indexes.iter().map(|(old, new)| (old.oid, new.oid)).collect();
+    let mut changes: Vec<Change> = rewrite.dropped.iter().map(|oid| Change::DropIndex(*oid)).collect();
+    changes.push(Change::ExchangeStorage { tables: (old.oid, hidden.table.oid), indexes: pairs });
+    for (index, new) in &hidden.indexes {
+        let taken = Index { oid: index.oid, table: old.oid, name: index.name.clone(), ..new.clone() };
+        changes.push(Change::AlterIndex(taken));
+    }
+    let mut table = Table { storage: hidden.table.storage, ..rewrite.table };
+    table.indexes.retain(|oid| !rewrite.dropped.contains(oid));
+    changes.push(Change::AlterTable(table));
+    changes.push(Change::DropTable(hidden.table.oid));
+    changes.extend(rewrite.more);
+    changes
+}
+
+/// An error of filling the hidden table, as PostgreSQL tells it of a rewrite.
+fn named_as(mut report: Report, hidden: &Hidden, name: &str) -> Report {
+    let mut constraint = report.constraint.clone().unwrap_or_default();
+    if let Some((index, _)) = hidden.indexes.iter().find(|(_, new)| own_name(&new.name) == constraint) {
+        constraint.clone_from(&index.name);
+    }
+    match report.sqlstate {
+        SqlState::NOT_NULL_VIOLATION => {
+            let column = report.column.clone().unwrap_or_default();
+            report.message = format!("column \"{column}\" of relation \"{name}\" contains null values");
+            report.detail = None;
+        }
+        SqlState::CHECK_VIOLATION if report.table.is_some() => {
+            report.message = format!("check constraint \"{constraint}\" of relation \"{name}\" is violated by some row");
+            report.detail = None;
+        }
+        SqlState::UNIQUE_VIOLATION => {
+            report.message = format!("could not create unique index \"{constraint}\"");
+            report.detail = report.detail.map(|d| d.replace("already exists.", "is duplicated."));
+        }
+        _ => report.message = report.message.replace(&hidden.table.name, name),
+    }
+    if report.table.is_some() {
+        report.table = Some(name.to_owned());
+    }
+    report
+}

@@ -1,0 +1,59 @@
+//! The end of temporary objects: ON COMMIT actions and DISCARD TEMP.
+//!
+//! ON COMMIT actions run as a separate step just after the commit, which is safe because no other session sees these tables.
+
+use catalog::changes::Change;
+use catalog::temporary::OnCommit;
+use common::error::Report;
+use executor::session::SessionState;
+use executor::session::temporary_tables::tables_of_commit;
+
+use crate::change::ids::Ids;
+use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
+use crate::dependency::relation_dependents::{drop_dependents, heirs};
+use crate::lookup::context::DdlContext;
+use crate::table::truncate;
+
+/// Does what ON COMMIT says, when a transaction has ended.
+pub async fn after_commit(session: &mut SessionState) -> Result<(), Report> {
+    if !std::mem::take(&mut session.temporary_work) {
+        return Ok(());
+    }
+    for _ in 0..ATTEMPTS_MAX {
+        let tables = tables_of_commit(session);
+        let around = DdlContext::of(session);
+        let mut ids = Ids::take(session, tables.iter().map(|table| 2 + truncate::storages(&around.state, table)).sum()).await?;
+        let mut changes = Vec::new();
+        for table in &tables {
+            match table.on_commit {
+                Some(OnCommit::DeleteRows) => truncate::renewed(&around.state, table, &mut ids, &mut changes)?,
+                Some(OnCommit::Drop) => {
+                    let mut heirs = heirs(&around, &[table.oid]);
+                    heirs.retain(|heir| !tables.iter().any(|other| other.oid == *heir && other.on_commit == Some(OnCommit::Drop)));
+                    drop_dependents(&around, session, (&[table.oid], &heirs), true, &mut changes)?;
+                    changes.push(Change::DropTable(table.oid));
+                }
+                None => {}
+            }
+        }
+        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some() {
+            return Ok(());
+        }
+    }
+    Err(too_many_attempts())
+}
+
+/// DISCARD TEMP.
+pub async fn discard(session: &mut SessionState) -> Result<(), Report> {
+    let Some(name) = session.temporary_schema.clone() else { return Ok(()) };
+    session.begin_schema_changes().await?;
+    for _ in 0..ATTEMPTS_MAX {
+        let state = session.state();
+        let Some(schema) = state.schema_named(&name) else { return Ok(()) };
+        let changes = state.emptied(schema.oid);
+        if changes.is_empty() || propose(session, state.version(), &changes).await?.is_some() {
+            return Ok(());
+        }
+    }
+    Err(too_many_attempts())
+}

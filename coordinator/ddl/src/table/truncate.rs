@@ -1,0 +1,185 @@
+//! TRUNCATE, and new key spaces for tables that are emptied.
+
+use std::sync::Arc;
+
+use catalog::changes::Change;
+use catalog::objects::{Sequence, SequencePosition, Table};
+use catalog::placement;
+use catalog::state::CatalogState;
+use common::error::Report;
+use common::sqlstate::SqlState;
+use executor::locks::lock_table::lock_table;
+use executor::result::StatementResult;
+use executor::session::{SessionState, definer};
+use executor::triggers::{Event, fire_for_statement, of_table};
+use rpc::worker_api::LockMode;
+use schema::names::split_name;
+use sqlparser::ast::{CascadeOption, ObjectName, Truncate, TruncateIdentityOption};
+use types::quoting::quote_ident;
+
+use crate::change::ids::Ids;
+use crate::change::proposal::{ATTEMPTS_MAX, propose, propose_now, too_many_attempts};
+use crate::change::table_locks::locked;
+use crate::change::transaction::refuse_pending;
+use crate::lookup::context::DdlContext;
+use crate::lookup::relations::missing_relation;
+use crate::permissions::privileges::may_truncate;
+
+fn no_table(name: &ObjectName) -> Result<Report, Report> {
+    Ok(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", split_name(name)?.1)))
+}
+
+/// TRUNCATE. By itself it gives the tables and their indexes new, empty key spaces, once nobody writes to the old ones any more; inside a transaction block,
+/// or where triggers belong to it, the rows are deleted with the block's other work.
+pub(crate) async fn truncate(session: &mut SessionState, truncate: &Truncate, is_alone: bool) -> Result<StatementResult, Report> {
+    let (tables, _) = truncated_tables(&DdlContext::of(session), truncate)?;
+    if !is_alone || tables.iter().any(|table| table.triggers.iter().any(|trigger| trigger.events.truncate)) {
+        return delete_all(session, truncate).await;
+    }
+    let done = renew(session, truncate).await;
+    if done.is_ok() {
+        let version = session.coordinator.cache.current().version();
+        session.transaction.release_locks(version).await;
+    }
+    done
+}
+
+async fn renew(session: &mut SessionState, truncate: &Truncate) -> Result<StatementResult, Report> {
+    for _ in 0..ATTEMPTS_MAX {
+        for table in truncated_tables(&DdlContext::of(session), truncate)?.0 {
+            locked(session, table.oid).await?;
+        }
+        let around = DdlContext::of(session);
+        let (tables, notices) = truncated_tables(&around, truncate)?;
+        let parts: usize = tables.iter().map(|t| 2 + storages(&around.state, t)).sum();
+        let mut ids = Ids::take(session, parts).await?;
+        let mut changes = Vec::new();
+        for table in &tables {
+            renewed(&around.state, table, &mut ids, &mut changes)?;
+            if matches!(truncate.identity, Some(TruncateIdentityOption::Restart)) {
+                changes.extend(restarted(&around.state, table));
+            }
+        }
+        if propose(session, around.state.version(), &changes).await?.is_some() {
+            session.notices.extend(notices);
+            return Ok(StatementResult::Command("TRUNCATE TABLE".into()));
+        }
+    }
+    Err(too_many_attempts())
+}
+
+/// The tables of a TRUNCATE, with those that CASCADE adds, and the notices of it.
+fn truncated_tables(around: &DdlContext, truncate: &Truncate) -> Result<(Vec<Arc<Table>>, Vec<Report>), Report> {
+    let mut tables: Vec<Arc<Table>> = Vec::with_capacity(truncate.table_names.len());
+    for target in &truncate.table_names {
+        let is_materialized = around.table(&target.name)?.is_some_and(|table| table.materialized.is_some());
+        if is_materialized || around.view(&target.name)?.is_some() {
+            return Err(no_table(&target.name)?);
+        }
+        let table = around.table(&target.name)?.ok_or_else(|| missing_relation(&target.name))?;
+        if target.only && table.is_divided() {
+            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, "cannot truncate only a partitioned table")
+                .with_hint("Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly."));
+        }
+        let heirs = if target.only { Vec::new() } else { around.state.descendants(table.oid) };
+        for table in std::iter::once(table).chain(heirs) {
+            if !tables.iter().any(|known| known.oid == table.oid) {
+                tables.push(table);
+            }
+        }
+    }
+    let mut notices = Vec::new();
+    let mut at = 0;
+    while at < tables.len() {
+        let table = Arc::clone(&tables[at]);
+        for child in around.state.referencing(table.oid) {
+            if tables.iter().any(|known| known.oid == child.oid) {
+                continue;
+            }
+            if !matches!(truncate.cascade, Some(CascadeOption::Cascade)) {
+                let message = "cannot truncate a table referenced in a foreign key constraint";
+                return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                    .with_detail(format!("Table \"{}\" references \"{}\".", child.name, table.name))
+                    .with_hint(format!("Truncate table \"{}\" at the same time, or use TRUNCATE ... CASCADE.", child.name)));
+            }
+            may_truncate(around, child)?;
+            let message = format!("truncate cascades to table \"{}\"", child.name);
+            notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            tables.push(Arc::clone(child));
+        }
+        at += 1;
+    }
+    Ok((tables, notices))
+}
+
+/// The sequences that go with a table, begun again.
+fn restarted<'a>(state: &'a CatalogState, table: &Table) -> impl Iterator<Item = Change> + use<'a> {
+    state.sequences_of(table.oid).map(|s| {
+        let position = SequencePosition { last: s.start, is_called: false };
+        Change::PutSequence(Sequence::clone(s).restarted(position))
+    })
+}
+
+/// Ids that new key spaces of a table and its indexes need.
+pub(super) fn storages(state: &CatalogState, table: &Table) -> usize {
+    let partitions = |storage| state.partition_map(storage).map_or(0, |m| m.partitions.len());
+    partitions(table.storage) + state.indexes_of(table).map(|i| 1 + partitions(i.storage)).sum::<usize>()
+}
+
+pub(super) fn renewed(state: &CatalogState, table: &Table, ids: &mut Ids, changes: &mut Vec<Change>) -> Result<(), Report> {
+    let map = state.partition_map(table.storage).ok_or_else(|| Report::internal("a table has no partition map"))?;
+    let storage = ids.relation()?;
+    changes.push(Change::AlterTable(Table { storage, ..table.clone() }));
+    changes.push(Change::PutPartitionMap(placement::colocate(&map, storage, ids.run(map.partitions.len())?)));
+    for index in state.indexes_of(table) {
+        let storage = ids.relation()?;
+        changes.push(Change::AlterIndex(catalog::objects::Index { storage, ..catalog::objects::Index::clone(index) }));
+        if let Some(map) = state.partition_map(index.storage) {
+            changes.push(Change::PutPartitionMap(placement::colocate(&map, storage, ids.run(map.partitions.len())?)));
+        }
+    }
+    Ok(())
+}
+
+async fn delete_all(session: &mut SessionState, truncate: &Truncate) -> Result<StatementResult, Report> {
+    let around = DdlContext::of(session);
+    let (tables, notices) = truncated_tables(&around, truncate)?;
+    session.notices.extend(notices);
+    for table in &tables {
+        refuse_pending(session, table, "TRUNCATE")?;
+        lock_table(session, &around.state, table, LockMode::AccessExclusive).await?;
+    }
+    let view = session.view();
+    let mut written = Vec::new();
+    for table in &tables {
+        let target = view.target_table(table.oid, &session.expression_settings())?;
+        written.extend(target.iter().flat_map(|target| of_table(target, Event::Truncate)));
+    }
+    fire_for_statement(session, &written, true).await?;
+    session.statement.ignores_row_events = true;
+    // It removes all rows that there are now, whatever the transaction sees.
+    let snapshot = session.transaction.exchange_snapshot(None);
+    let done = delete_from(session, &around, &tables).await;
+    session.transaction.exchange_snapshot(snapshot);
+    session.statement.ignores_row_events = false;
+    done?;
+    if matches!(truncate.identity, Some(TruncateIdentityOption::Restart)) {
+        session.begin_schema_changes().await?;
+        let state = session.state();
+        let changes: Vec<Change> = tables.iter().flat_map(|table| restarted(&state, table)).collect();
+        propose_now(session, &changes).await?;
+    }
+    fire_for_statement(session, &written, false).await?;
+    Ok(StatementResult::Command("TRUNCATE TABLE".into()))
+}
+
+async fn delete_from(session: &mut SessionState, around: &DdlContext, tables: &[Arc<Table>]) -> Result<(), Report> {
+    for table in tables {
+        let schema = around.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
+        let text = format!("DELETE FROM ONLY {}.{}", quote_ident(&schema), quote_ident(&table.name));
+        let parsed = sql::parse::parse_statements(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
+        let delete = definer::prepare_as_server(session, &parsed, Vec::new())?;
+        executor::execute::execute_inside(session, &delete).await?;
+    }
+    Ok(())
+}

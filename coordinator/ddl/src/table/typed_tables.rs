@@ -1,0 +1,53 @@
+//! ALTER TABLE … OF and NOT OF.
+
+use catalog::objects::Table;
+use common::composites::RowDefinition;
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use executor::session::SessionState;
+use sqlparser::ast::DataType;
+
+use crate::change::proposal::redefine;
+use crate::definition::of_type::composite_type;
+
+/// Makes a table one of a type that has its columns, or one of none.
+pub(super) async fn set(session: &mut SessionState, table: Oid, of: Option<&DataType>) -> Result<(), Report> {
+    redefine(session, table, |table, around| {
+        table.of_type = match of {
+            None if table.of_type.is_none() => {
+                return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a typed table", table.name)));
+            }
+            None => None,
+            Some(of) => {
+                let of = composite_type(around, of)?;
+                check_columns(table, of)?;
+                Some(of.oid)
+            }
+        };
+        Ok(Vec::new())
+    })
+    .await
+}
+
+/// 42804 for columns that are not the type's.
+fn check_columns(table: &Table, of: &RowDefinition) -> Result<(), Report> {
+    let refused = |message: String| Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
+    let mut columns = table.visible_columns();
+    for (_, wanted) in of.visible() {
+        match columns.next() {
+            None => return refused(format!("table is missing column \"{}\"", wanted.name)),
+            Some(column) if column.name != wanted.name => {
+                return refused(format!("table has column \"{}\" where type requires \"{}\"", column.name, wanted.name));
+            }
+            Some(column) if column.ty != wanted.ty || column.ty.alias != wanted.ty.alias => {
+                return refused(format!("table \"{}\" has different type for column \"{}\"", table.name, wanted.name));
+            }
+            Some(_) => {}
+        }
+    }
+    match columns.next() {
+        Some(column) => refused(format!("table has extra column \"{}\"", column.name)),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,157 @@
+//! CREATE TYPE … AS RANGE: the types of ranges and multiranges over a type, and the functions that make their values.
+
+use catalog::changes::Change;
+use catalog::objects::Schema;
+use catalog::routines::{ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility};
+use common::collations::Collation;
+use common::error::{Report, SqlError};
+use common::ids::Oid;
+use common::ranges::{RangeDefinition, RangeName, RangeType};
+use common::sqlstate::SqlState;
+use common::types::{Scalar, SqlType};
+use common::user_types::{UserType, UserTypeKind};
+use executor::result::StatementResult;
+use executor::session::SessionState;
+use schema::names::split_name;
+use schema::routine_signatures::INTERNAL;
+use sql::bind::type_name::sql_type;
+use sqlparser::ast::{ObjectName, UserDefinedTypeRangeOption};
+
+use crate::change::ids::Ids;
+use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
+use crate::lookup::collation_names::column_collation;
+use crate::lookup::context::DdlContext;
+use crate::user_type::type_statements::display_name;
+
+/// Makes the type, that of its multiranges, and their constructors.
+pub(super) async fn create(
+    session: &mut SessionState,
+    name: &ObjectName,
+    options: &[UserDefinedTypeRangeOption],
+) -> Result<StatementResult, Report> {
+    for _ in 0..ATTEMPTS_MAX {
+        let around = DdlContext::of(session);
+        let (schema, name) = around.new_type_name(name)?;
+        let (element, collation) = subtype(&around, options)?;
+        let given = options.iter().find_map(|option| match option {
+            UserDefinedTypeRangeOption::MultirangeTypeName(name) => Some(split_name(name)),
+            _ => None,
+        });
+        let given = given.transpose()?;
+        let multirange = match &given {
+            Some((_, name)) => name.clone(),
+            None if name.contains("range") => name.replacen("range", "multirange", 1),
+            None => format!("{name}_multirange"),
+        };
+        around.refuse_taken_type(&schema, &multirange).map_err(|taken| match given {
+            Some(_) => taken,
+            None => taken
+                .with_detail(format!("Failed while creating a multirange type for type \"{name}\"."))
+                .with_hint("You can manually specify a multirange type name using the \"multirange_type_name\" attribute."),
+        })?;
+        let mut ids = Ids::take(session, 9).await?;
+        let mut named = |name: String| {
+            Ok::<_, Report>(RangeName { oid: ids.oid()?, array_oid: ids.oid()?, display_name: display_name(&schema, &name), name })
+        };
+        let ty = RangeType::intern(RangeDefinition { range: named(name)?, multirange: named(multirange)?, element, collation });
+        let made =
+            |of: &RangeName, kind| UserType { oid: of.oid, array_oid: of.array_oid, schema: schema.oid, name: of.name.clone(), kind };
+        let types =
+            [made(&ty.definition().range, UserTypeKind::Range(ty)), made(&ty.definition().multirange, UserTypeKind::Multirange(ty))];
+        let [range, ranges] = types.each_ref().map(UserType::value_type);
+        let calls: [(&[SqlType], SqlType, &str); 5] = [
+            (&[element, element], range, "range_constructor2"),
+            (&[element, element, Scalar::Text.into()], range, "range_constructor3"),
+            (&[], ranges, "multirange_constructor0"),
+            (&[range], ranges, "multirange_constructor1"),
+            (&[SqlType::array_of(range)], ranges, "multirange_constructor2"),
+        ];
+        let mut changes = Vec::from(types.map(Change::CreateType));
+        for (types, result, body) in calls {
+            changes.push(Change::PutRoutine(Box::new(constructor(ids.oid()?, &schema, types, result, body))));
+        }
+        if propose(session, around.state.version(), &changes).await?.is_some() {
+            return Ok(StatementResult::Command("CREATE TYPE".into()));
+        }
+    }
+    Err(too_many_attempts())
+}
+
+/// The type of the bounds, and their collation.
+fn subtype(around: &DdlContext, options: &[UserDefinedTypeRangeOption]) -> Result<(SqlType, Option<Collation>), Report> {
+    let (mut subtype, mut collation, mut difference) = (None, None, None);
+    for option in options {
+        match option {
+            UserDefinedTypeRangeOption::Subtype(ty) => subtype = Some(sql_type(ty, &around.settings).map_err(|error| error.report())?),
+            UserDefinedTypeRangeOption::Canonical(_) => {
+                let message = "cannot specify a canonical function without a pre-created shell type";
+                let hint = "Create the type as a shell type, then create its canonicalization function, then do a full CREATE TYPE.";
+                return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message).with_hint(hint));
+            }
+            UserDefinedTypeRangeOption::Collation(name) => collation = Some(name),
+            UserDefinedTypeRangeOption::SubtypeDiff(name) => difference = Some(name),
+            UserDefinedTypeRangeOption::SubtypeOpClass(name) => {
+                let name = split_name(name)?.1;
+                if schema::operator_classes::named("btree", &name).is_none() {
+                    let message = format!("operator class \"{name}\" does not exist for access method \"btree\"");
+                    return Err(Report::new(SqlState::UNDEFINED_OBJECT, message));
+                }
+            }
+            UserDefinedTypeRangeOption::MultirangeTypeName(_) => {}
+        }
+    }
+    let subtype = subtype.ok_or_else(|| Report::new(SqlState::SYNTAX_ERROR, "type attribute \"subtype\" is required"))?;
+    if matches!(subtype.scalar, Scalar::Record | Scalar::Void | Scalar::Unknown) {
+        return Err(Report::new(SqlState::DATATYPE_MISMATCH, format!("range subtype cannot be {}", subtype.plain_name())));
+    }
+    if schema::operator_classes::default_of("btree", subtype).is_none() && !subtype.scalar.is_row() {
+        let message = format!("data type {} has no default operator class for access method \"btree\"", subtype.plain_name());
+        let hint = "You must specify an operator class for the range type or define a default operator class for the subtype.";
+        return Err(Report::new(SqlState::UNDEFINED_OBJECT, message).with_hint(hint));
+    }
+    let collation = match collation {
+        Some(_) if !functions::collation::is_collatable(subtype) => {
+            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, "range collation specified but subtype does not support collation"));
+        }
+        Some(name) => column_collation(name, subtype, &around.settings)?,
+        None => subtype.domain_collation(),
+    };
+    if collation.is_some_and(|collation| !collation.definition().compares_bytes()) {
+        return Err(Report::unsupported("a range type in a nondeterministic collation"));
+    }
+    let subtype = if subtype.alias.is_some() { subtype } else { subtype.without_typmod() };
+    // It would serve GiST indexes: it is looked for, and not kept.
+    if let Some(name) = difference {
+        let null = format!("NULL::{}", sql::pinning::type_name(subtype.without_typmod()));
+        let call = sql::bind_expression(&format!("{name}({null}, {null})"), &[], Scalar::Float8.into(), &around.settings);
+        call.map_err(|error| Report { position: None, hint: None, ..error.report() })?;
+    }
+    Ok((subtype, collation))
+}
+
+fn constructor(oid: Oid, schema: &Schema, types: &[SqlType], result: SqlType, body: &str) -> Routine {
+    let is_multirange = matches!(result.scalar, Scalar::Multirange(_));
+    let argument = |ty: &SqlType| RoutineArgument {
+        name: None,
+        mode: if ty.is_array && is_multirange { ArgumentMode::Variadic } else { ArgumentMode::In },
+        ty: RoutineType::Value(*ty),
+        default: None,
+        domain: ty.alias_oid(),
+    };
+    Routine {
+        oid,
+        schema: schema.oid,
+        name: result.scalar.internal_name().to_owned(),
+        kind: RoutineKind::Function,
+        arguments: types.iter().map(argument).collect(),
+        result: RoutineType::Value(result),
+        returns_set: false,
+        language: INTERNAL.into(),
+        body: body.to_owned(),
+        volatility: Volatility::Immutable,
+        is_strict: is_multirange,
+        options: Vec::new(),
+        result_domain: None,
+        aggregate: None,
+    }
+}

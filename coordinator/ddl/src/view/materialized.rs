@@ -1,0 +1,86 @@
+//! Materialized views: tables that are filled by their query, and by nothing else.
+//!
+//! REFRESH fills a hidden table, which takes the place of the old rows in one step ([`crate::table::rewrite`]): readers see the old rows until then, and so
+//! CONCURRENTLY says nothing more.
+
+use std::sync::Arc;
+
+use catalog::objects::{Materialized, Table};
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use executor::prepared::Prepared;
+use executor::result::StatementResult;
+use executor::session::{SessionState, definer};
+use schema::names::split_name;
+use sql::object_syntax::ObjectKind;
+use sql::schema::defining_query;
+use sql::view_syntax::WITHOUT_DATA;
+use sqlparser::ast::helpers::stmt_create_table::CreateTableBuilder;
+use sqlparser::ast::{ColumnDef, CreateView, DataType, ObjectName};
+
+use crate::definition::storage_parameters::table_parameters;
+use crate::lookup::context::DdlContext;
+use crate::lookup::relations::{missing_relation, wrong_kind};
+use crate::table::create_table;
+use crate::table::rewrite::{self, Rewrite};
+
+/// CREATE MATERIALIZED VIEW.
+pub(crate) async fn create(session: &mut SessionState, prepared: &Arc<Prepared>, create: &CreateView) -> Result<StatementResult, Report> {
+    if create.or_replace {
+        return Err(Report::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"MATERIALIZED\""));
+    }
+    let mut options = table_parameters(&create.options)?;
+    let without_data = options.iter().any(|(name, _)| name == WITHOUT_DATA);
+    options.retain(|(name, _)| name != WITHOUT_DATA);
+    let named = create.columns.iter().map(|column| ColumnDef { name: column.name.clone(), data_type: DataType::Text, options: Vec::new() });
+    let tree = CreateTableBuilder::new(create.name.clone())
+        .columns(named.collect())
+        .query(Some(create.query.clone()))
+        .if_not_exists(create.if_not_exists)
+        .build();
+    let Some(oid) = create_table::materialized(session, prepared, &tree, &create.query, options).await? else {
+        return Ok(StatementResult::Command("CREATE MATERIALIZED VIEW".into()));
+    };
+    if without_data {
+        return Ok(StatementResult::Command("CREATE MATERIALIZED VIEW".into()));
+    }
+    let rows = refill(session, oid, true).await?;
+    Ok(StatementResult::Command(format!("SELECT {rows}")))
+}
+
+/// REFRESH MATERIALIZED VIEW.
+pub(crate) async fn refresh(session: &mut SessionState, name: &ObjectName, with_data: bool) -> Result<StatementResult, Report> {
+    let around = DdlContext::of(session);
+    let Some(table) = around.table(name)? else {
+        return Err(match around.named(name, catalog::state::CatalogState::relation_named)? {
+            Some(_) => wrong_kind(name, ObjectKind::MaterializedView),
+            None => missing_relation(name),
+        });
+    };
+    if table.materialized.is_none() {
+        let bare = split_name(name)?.1;
+        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("\"{bare}\" is not a materialized view")));
+    }
+    refill(session, table.oid, with_data).await?;
+    Ok(StatementResult::Command("REFRESH MATERIALIZED VIEW".into()))
+}
+
+/// Computes the rows anew, as the view's owner whoever wants it; answers how many there are.
+async fn refill(session: &mut SessionState, oid: Oid, with_data: bool) -> Result<u64, Report> {
+    let _acting = definer::act_restricted(session, oid)?;
+    let done = refill_here(session, oid, with_data).await;
+    definer::leave(session);
+    done
+}
+
+async fn refill_here(session: &mut SessionState, oid: Oid, with_data: bool) -> Result<u64, Report> {
+    let nothing = if with_data { "" } else { " WHERE false" };
+    let source = format!("SELECT * FROM \"{}\"{nothing}", defining_query(oid));
+    rewrite::rewrite(session, oid, |_, old| {
+        let materialized = old.materialized.clone().map(|query| Materialized { is_populated: with_data, ..query });
+        let table = Table { materialized, ..old.clone() };
+        Ok(Rewrite { table, values: Vec::new(), fresh: Vec::new(), dropped: Vec::new(), more: Vec::new(), source: Some(source) })
+    })
+    .await
+}
