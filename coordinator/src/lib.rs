@@ -1,20 +1,26 @@
-//! The node that clients talk to: PostgreSQL's wire protocol, sessions, planning for partitions, execution, the coordinator's side of
-//! transactions, and the system views.
+//! The node that clients connect to: PostgreSQL's wire protocol, sessions, and the dispatcher that connects the coordinator's other crates.
 //!
-//! - [`coordinator`]: [`txn::coordinator::Coordinator`], what all sessions share; start here.
-//! - [`wire`]: the connection loop and the messages. [`session`]: what one client has: settings, prepared statements, a transaction.
-//! - [`prepared`]: a statement parsed, bound and, where its shape allows, turned into a point template; cached by text.
-//! - [`execute`]: one file for each kind of statement. `ddl`: schema changes. `system_views`: pg_catalog, information_schema, partita.
-//! - `routines`: functions and procedures in SQL and PL/pgSQL. [`triggers`]: which functions run with a statement's changes, and when.
-//! - [`foreign_keys`]: what statements demand of other tables' rows, checked at their end or at the commit.
-//! - [`target_table`]: all that writing to a table needs, computed once for each catalog version.
-//! - [`databases`]: who may connect, and what each sees of the catalog. [`notifications`]: LISTEN and NOTIFY.
-//! - [`write_set`] and [`transaction`]: where rows go and how they commit. [`transaction_block`]: BEGIN … COMMIT, savepoints, isolation levels.
+//! ```text
+//! schema <- txn <- executor <- {ddl, pg_catalog, routines} <- coordinator
+//! ```
 //!
-//! Invariant: stateless on disk. Nothing here survives a restart, and nothing that was acknowledged needs to.
+//! - [`wire`]: listeners, logins and messages. Start at [`wire::serve`].
+//! - [`session`]: one client's state, together with the dispatcher.
+//! - [`dispatcher`]: the steps that every statement goes through, and the choice of the crate that runs it.
+//! - `statement_cache`: parsed and bound statements by text, shared by all sessions.
+//! - `utility`: SET, SHOW, PREPARE, DISCARD, LISTEN and the other statements that are neither queries nor DML.
+//!
+//! Invariants:
+//!
+//! - A coordinator keeps no durable state. Nothing here survives a restart, and nothing that was acknowledged needs to.
+//! - A cached statement holds no catalog state. Binding logs the names that it looks up; after a catalog change, a fingerprint of their definitions decides
+//!   whether the binding still holds (`catalog::dependencies`).
+//! - Text is UTF-8 everywhere except at the socket.
+//! - Cancelling a statement unwinds from the next `common::interrupt::check` to `wire::guard`. State that is changed around binding or evaluation must
+//!   therefore be restored by `Drop`, or before the next statement.
 
 pub mod dispatcher;
 pub mod session;
 mod statement_cache;
-pub mod utility;
+mod utility;
 pub mod wire;

@@ -154,7 +154,7 @@ impl StatementCache {
     }
 
     /// The statement, bound for this session: from the cache where it is.
-    pub fn get_or_bind(
+    pub(crate) fn get_or_bind(
         &self,
         session: &SessionState,
         statement: &ParsedStatement,

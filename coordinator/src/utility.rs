@@ -1,4 +1,4 @@
-//! Statements that are neither queries nor changes of rows: settings, prepared statements, COPY, DDL.
+//! Utility statements: SET, SHOW, PREPARE, DISCARD, LISTEN and NOTIFY are run here; transaction control, DDL, COPY and LOCK are passed on.
 
 use std::sync::Arc;
 
@@ -13,8 +13,9 @@ use executor::prepared::Prepared;
 use executor::result::{Rows, RowsTag, StatementResult};
 use executor::session::SessionState;
 use executor::session::prepared_statements::{PREPARED_MAX, PreparedStatement, prepared_name, prepared_with_values};
-use executor::session::set_statement::{assigned_text, name_of, setting_name, shown_name, value_text};
+use executor::session::set_statement::{assigned_text, setting_name, shown_name, value_text};
 use executor::transaction_control;
+use schema::names::folded;
 use sql::bind::type_name::sql_type;
 use sql::bound::{BoundStatement, OutputColumn};
 use sqlparser::ast::{ContextModifier, DiscardObject, Ident, Reset, Set, SetSessionAuthorizationParamKind, Statement};
@@ -24,7 +25,7 @@ use txn::pending_notifications::Listening;
 const IDENTIFIER_BYTES_MAX: usize = 63;
 
 /// The columns that a statement's result will have: EXECUTE has those of what it executes.
-pub fn described_columns(session: &SessionState, prepared: &Prepared) -> Arc<[OutputColumn]> {
+pub(crate) fn described_columns(session: &SessionState, prepared: &Prepared) -> Arc<[OutputColumn]> {
     if let BoundStatement::Utility(tree) = &prepared.bound.statement
         && let Statement::Execute { name: Some(name), .. } = tree.as_ref()
         && let Some(executed) = session.prepared.get(&prepared_name(name))
@@ -37,8 +38,8 @@ pub fn described_columns(session: &SessionState, prepared: &Prepared) -> Arc<[Ou
     }
 }
 
-/// Runs one.
-pub async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>, tree: &Statement) -> Result<StatementResult, Report> {
+/// Runs a utility statement.
+pub(crate) async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>, tree: &Statement) -> Result<StatementResult, Report> {
     if let Some(result) = transaction_control::execute(session, prepared, tree).await? {
         return Ok(result);
     }
@@ -238,7 +239,7 @@ fn show(session: &SessionState, prepared: &Arc<Prepared>, variable: &[Ident]) ->
 
 /// A channel's name is cut off as all identifiers are.
 fn channel_name(ident: &Ident) -> String {
-    let mut name = name_of(ident);
+    let mut name = folded(ident);
     name.truncate(name.floor_char_boundary(IDENTIFIER_BYTES_MAX));
     name
 }
@@ -264,7 +265,7 @@ fn prepare(
         let first = text.split(' ').next().unwrap_or_default();
         return Err(Report::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{first}\"")));
     }
-    let name = name_of(name);
+    let name = folded(name);
     if session.prepared.contains(&name) {
         return Err(Report::new(SqlState::DUPLICATE_PREPARED_STATEMENT, format!("prepared statement \"{name}\" already exists")));
     }
@@ -287,7 +288,7 @@ fn deallocate(session: &mut SessionState, name: &Ident) -> Result<StatementResul
         session.prepared.clear();
         return Ok(StatementResult::Command("DEALLOCATE ALL".into()));
     }
-    let name = name_of(name);
+    let name = folded(name);
     match session.prepared.remove(&name) {
         true => Ok(StatementResult::Command("DEALLOCATE".into())),
         false => Err(Report::new(SqlState::INVALID_SQL_STATEMENT_NAME, format!("prepared statement \"{name}\" does not exist"))),

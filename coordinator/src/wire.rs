@@ -4,7 +4,7 @@
 //!   [`scram`] and [`throttle`] are its parts; [`admission`] then opens the session.
 //! - [`connection`]: bytes in, bytes out, whole messages. pgwire gives the messages their form; the loop is ours, because a statement
 //!   runs while its connection is watched (for a client that goes, a cancel, a time limit), and rows go out as they come.
-//!   [`messages`] and [`transcoder`] convert texts from and to the client's encoding.
+//!   [`messages`] and [`executor::transcoder`] convert texts from and to the client's encoding.
 //! - [`client`]: the loop: one message after the other. [`simple`], [`extended`]: the two ways of sending statements.
 //! - [`portal`]: a statement with its parameters, and its rows as far as they were sent. [`rows`]: values as DataRow.
 //! - [`copy`]: the data of COPY in both directions. [`guard`]: what ends a statement before its time.
@@ -41,6 +41,7 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio_stream::wrappers::{TcpListenerStream, UnixListenerStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use txn::schema_changes;
 
 use self::admission::Registration;
 use crate::dispatcher::Dispatcher;
@@ -143,7 +144,7 @@ async fn serve_client(dispatcher: Arc<Dispatcher>, access: Arc<Access>, socket: 
         tracing::debug!(%error, "a client's connection ended");
     }
     drop(registration);
-    txn::schema_changes::drop_abandoned(&dispatcher.coordinator).await;
+    schema_changes::drop_abandoned(&dispatcher.coordinator).await;
 }
 
 /// `None` for a cancel request, and for a client that has left or had to make room.

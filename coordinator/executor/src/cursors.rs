@@ -3,7 +3,7 @@
 //! A cursor reads a query's rows as they are asked for ([`scroll::ScrollRows`]). It belongs to its block, and to the savepoint behind which it was made; one WITH
 //! HOLD has all its rows read when the block commits, and stays until the session ends. Portals of the protocol become cursors when a statement names them.
 
-pub mod scroll;
+pub(crate) mod scroll;
 mod spool;
 pub mod statements;
 
@@ -80,7 +80,7 @@ impl Cursor {
     }
 
     /// After an error: it gives no more rows.
-    pub fn fail(&self) {
+    pub(crate) fn fail(&self) {
         self.failed.store(true, Ordering::Relaxed);
     }
 
@@ -93,7 +93,7 @@ impl Cursor {
     }
 
     /// Notes where the cursor stands now.
-    pub fn set_current(&self, current: Option<(RecordBatch, usize)>) {
+    pub(crate) fn set_current(&self, current: Option<(RecordBatch, usize)>) {
         if !self.keys.is_empty() {
             *self.current.lock() = current;
         }
@@ -181,7 +181,7 @@ impl Cursors {
     }
 
     /// Before the block commits: reads what the cursors that outlive it have not read yet.
-    pub async fn hold(&self) -> Result<(), Report> {
+    pub(crate) async fn hold(&self) -> Result<(), Report> {
         let held: Vec<Arc<Cursor>> =
             self.0.lock().values().filter(|e| e.cursor.is_holdable && e.level.is_some()).map(|e| Arc::clone(&e.cursor)).collect();
         for cursor in held {
@@ -200,12 +200,12 @@ impl Cursors {
     }
 
     /// The savepoint of that place (from 0) is there again as it was made: later cursors are gone.
-    pub fn roll_back_to(&self, savepoint: usize) {
+    pub(crate) fn roll_back_to(&self, savepoint: usize) {
         self.0.lock().retain(|_, entry| entry.level.is_none_or(|level| level <= savepoint));
     }
 
     /// The savepoints from that place on are forgotten.
-    pub fn release(&self, savepoint: usize) {
+    pub(crate) fn release(&self, savepoint: usize) {
         for level in self.0.lock().values_mut().filter_map(|entry| entry.level.as_mut()) {
             *level = (*level).min(savepoint);
         }

@@ -1,10 +1,12 @@
-//! Executing bound statements: one file for each kind.
+//! Runs a bound statement: chooses the point path or a plan, surrounds it with its triggers and foreign key checks, and retries after a stale partition map.
+//!
+//! Utility statements go back to the dispatcher, through `StatementRunner`.
 
 use std::sync::Arc;
 
 use common::datum::Datum;
 use common::error::Report;
-use common::sqlstate::SqlState;
+use common::ids::Oid;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use sql::bound::BoundStatement;
@@ -17,13 +19,9 @@ use crate::redaction::redact;
 use crate::result::{Rows, StatementResult};
 use crate::session::SessionState;
 use crate::session::definer::prepare_again;
-use crate::triggers;
+use crate::stale_map::{STALE_ATTEMPTS, STALE_PAUSE, is_stale};
 use crate::write::{insert, instead_of, modifying_ctes, update_delete};
-
-/// How often a statement by itself is planned again after a worker said that its partition map is stale.
-pub(crate) const STALE_ATTEMPTS: u32 = 20;
-/// Before the next attempt.
-pub(crate) const STALE_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
+use crate::{cursors, explain, triggers};
 
 /// Runs a statement. One whose plan met a stale partition map, which no worker carried out, runs again with a newer one.
 pub async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>, parameters: Vec<Datum>) -> Result<StatementResult, Report> {
@@ -70,7 +68,7 @@ pub fn execute_inside<'a>(session: &'a mut SessionState, prepared: &'a Arc<Prepa
 }
 
 /// Runs a statement in an open block, and what its foreign keys demand; again when something of it met a stale partition map.
-pub async fn execute_checked(
+pub(crate) async fn execute_checked(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     parameters: Vec<Datum>,
@@ -106,13 +104,8 @@ async fn execute_with_consequences(
     Ok(result)
 }
 
-/// Whether a worker has refused a part of the statement because it knows a newer partition map.
-pub(crate) fn is_stale(error: &Report) -> bool {
-    error.retryable && error.sqlstate == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
-}
-
 async fn execute_once(session: &mut SessionState, prepared: &Arc<Prepared>, parameters: &[Datum]) -> Result<StatementResult, Report> {
-    crate::cursors::statements::check(session, prepared)?;
+    cursors::statements::check(session, prepared)?;
     if !prepared.bound.locking.is_empty() {
         return for_update::execute(session, prepared, parameters).await;
     }
@@ -138,7 +131,7 @@ pub(crate) async fn execute_bound(
     execute_by_plan(session, prepared, &prepared.bound.statement, parameters).await
 }
 
-fn is_divided(prepared: &Prepared, table: common::ids::Oid) -> bool {
+fn is_divided(prepared: &Prepared, table: Oid) -> bool {
     prepared.view.state().table(table).is_some_and(|table| table.is_divided())
 }
 
@@ -164,9 +157,9 @@ pub(crate) async fn execute_by_plan(
         BoundStatement::Merge(_) => Box::pin(modifying_ctes::execute(session, prepared, &[], statement, parameters)).await,
         BoundStatement::Parts(bound) => Box::pin(modifying_ctes::execute(session, prepared, &bound.parts, &bound.main, parameters)).await,
         BoundStatement::Explain { analyze, statement, format, .. } => {
-            Box::pin(crate::explain::execute(session, prepared, (*analyze, *format), statement, parameters)).await
+            Box::pin(explain::execute(session, prepared, (*analyze, *format), statement, parameters)).await
         }
-        BoundStatement::Cursor(bound) => Box::pin(crate::cursors::statements::execute(session, prepared, bound, parameters)).await,
+        BoundStatement::Cursor(bound) => Box::pin(cursors::statements::execute(session, prepared, bound, parameters)).await,
         BoundStatement::Maintenance(_)
         | BoundStatement::Object(_)
         | BoundStatement::Routine(_)

@@ -13,6 +13,7 @@ use sql::accesses::Accesses;
 use sql::bound::{BoundParts, BoundStatement, ExplainFormat, OutputColumn};
 use sqlparser::ast::Statement;
 
+use crate::execute;
 use crate::point::PointPlan;
 use crate::prepared::Prepared;
 use crate::read::local_rows::Given;
@@ -24,12 +25,12 @@ use crate::session::prepared_statements::prepared_with_values;
 mod formats;
 
 /// The column of the result.
-pub fn columns(format: ExplainFormat) -> Vec<OutputColumn> {
+pub(crate) fn columns(format: ExplainFormat) -> Vec<OutputColumn> {
     vec![OutputColumn { name: "QUERY PLAN".into(), ty: formats::column_type(format).into(), origin: None, collation: None }]
 }
 
 /// Explains a statement; with `analyze`, by carrying it out.
-pub async fn execute(
+pub(crate) async fn execute(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     (analyze, format): (bool, ExplainFormat),
@@ -113,7 +114,7 @@ async fn analyze_change(
         Some(done) => done,
         None => {
             session.observed_plan = Some(Arc::default());
-            let result = crate::execute::execute_by_plan(session, prepared, statement, parameters).await;
+            let result = execute::execute_by_plan(session, prepared, statement, parameters).await;
             let plan = session.observed_plan.take().and_then(|slot| slot.lock().take());
             let mut text = plan.map(|plan| lines(&plan, true)).unwrap_or_default();
             text.insert(text.len().min(1), verb(statement).unwrap_or_default().to_owned());

@@ -4,8 +4,9 @@ use common::datum::Datum;
 use common::error::Report;
 use common::types::{Scalar, SqlType};
 
-use crate::read::select;
-use crate::result::StatementResult;
+use crate::execute;
+use crate::result::stream::collect_rows;
+use crate::result::{Rows, StatementResult};
 use crate::session::{SessionState, definer};
 
 /// Whether a query has a row.
@@ -25,11 +26,11 @@ pub async fn rows_of(session: &mut SessionState, text: &str, types: &[SqlType]) 
     // What is looked up here is not shown to anybody.
     let prepared = definer::prepare_as_server(session, &parsed, Vec::new())?;
     let before = std::mem::replace(&mut session.wants_batches, true);
-    let result = crate::execute::execute_inside(session, &prepared).await;
+    let result = execute::execute_inside(session, &prepared).await;
     session.wants_batches = before;
     match result? {
-        StatementResult::Rows { rows: crate::result::Rows::Batches(stream), .. } => select::collect_rows(stream, types, 1 << 20).await,
-        StatementResult::Rows { rows: crate::result::Rows::Values(rows), .. } => Ok(rows),
+        StatementResult::Rows { rows: Rows::Batches(stream), .. } => collect_rows(stream, types, 1 << 20).await,
+        StatementResult::Rows { rows: Rows::Values(rows), .. } => Ok(rows),
         _ => Ok(Vec::new()),
     }
 }

@@ -12,6 +12,7 @@ use common::user_types::LookupLog;
 use datafusion::logical_expr::LogicalPlan;
 use schema::privileges;
 use schema::schema_view::{LoggedView, SchemaView};
+use schema::settings::Settings;
 use sql::bound::{Bound, BoundStatement, OutputColumn};
 use sql::parse::ParsedStatement;
 use sqlparser::ast::Statement;
@@ -21,6 +22,7 @@ use crate::point::PointPlan;
 use crate::point::range::RangeSelect;
 use crate::session::SessionState;
 use crate::session::set_statement::shown_name;
+use crate::{explain, triggers};
 
 /// A bound statement, and a state of the catalog in which the binding holds.
 pub struct Prepared {
@@ -75,7 +77,7 @@ impl Binding {
         };
         let bound = bound.map_err(|e| e.report())?;
         let columns: Arc<[OutputColumn]> = result_columns(&bound.statement).into();
-        let has_triggers = crate::triggers::concern(&bound.statement, view, &settings)?;
+        let has_triggers = triggers::concern(&bound.statement, view, &settings)?;
         let point = if has_triggers { None } else { PointPlan::plan(&bound, view, &settings)? };
         let range = if point.is_none() { RangeSelect::plan(&bound, view, &settings)? } else { None };
         let has_consequences = has_triggers || foreign_keys::concerns(&bound.statement, view, &settings)?;
@@ -182,11 +184,11 @@ pub(crate) fn result_columns(statement: &BoundStatement) -> Vec<OutputColumn> {
 fn utility_columns(statement: &BoundStatement) -> Vec<OutputColumn> {
     let text = |name: &str| OutputColumn { name: name.to_owned(), ty: Scalar::Text.into(), origin: None, collation: None };
     match statement {
-        BoundStatement::Explain { format, .. } => crate::explain::columns(*format),
+        BoundStatement::Explain { format, .. } => explain::columns(*format),
         BoundStatement::Utility(tree) => match tree.as_ref() {
             Statement::ShowVariable { variable } => match shown_name(variable).as_str() {
                 "all" => vec![text("name"), text("setting"), text("description")],
-                name => vec![text(schema::settings::Settings::reported_name(name).unwrap_or(name))],
+                name => vec![text(Settings::reported_name(name).unwrap_or(name))],
             },
             _ => Vec::new(),
         },

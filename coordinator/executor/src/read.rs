@@ -1,4 +1,7 @@
-//! WRITE ME
+//! Queries through a plan.
+//!
+//! - `select`: takes the snapshot, then optimises and runs the plan. DML uses it to find its rows.
+//! - `local_rows`: rows that the coordinator holds and a plan reads, such as the results of data-modifying CTEs.
 
 pub mod local_rows;
-pub mod select;
+pub(crate) mod select;

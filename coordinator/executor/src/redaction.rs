@@ -12,7 +12,7 @@ use crate::prepared::Prepared;
 use crate::session::SessionState;
 
 /// The error of a statement without the values that are none of the role's business.
-pub fn redact(session: &SessionState, prepared: &Prepared, error: Report) -> Report {
+pub(crate) fn redact(session: &SessionState, prepared: &Prepared, error: Report) -> Report {
     let role = session.role();
     if role == BOOTSTRAP || error.detail.is_none() || error.table.is_none() {
         return error;

@@ -1,24 +1,23 @@
 //! What executing a statement gives to the wire.
+//!
+//! [`stream`] has results that arrive in batches; `buffer` has those that are computed in full before the first row is sent.
 
-pub mod buffer;
+pub(crate) mod buffer;
+pub mod stream;
 
 use std::collections::VecDeque;
-use std::pin::Pin;
 use std::sync::Arc;
 
-use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::row::decode_row;
 use common::types::SqlType;
-use futures::{Stream, StreamExt};
+use futures::StreamExt;
 use sql::bound::OutputColumn;
 
-use crate::read::select::batch_rows;
-
-/// Batches of a result. Dropping it cancels the statement's work on every worker.
-pub type ResultStream = Pin<Box<dyn Stream<Item = Result<RecordBatch, Report>> + Send>>;
+use crate::copy::{copy_in, copy_out};
+use crate::result::stream::{ResultStream, batch_rows};
 
 /// The rows of a result, in the form in which they were found.
 pub enum Rows {
@@ -106,9 +105,9 @@ pub enum StatementResult {
     /// Done, with the command tag.
     Command(String),
     /// COPY … FROM STDIN: the wire feeds the data.
-    CopyIn(Box<crate::copy::copy_in::CopyIn>),
+    CopyIn(Box<copy_in::CopyIn>),
     /// COPY … TO STDOUT: chunks of the data.
-    CopyOut(crate::copy::copy_out::CopyOut),
+    CopyOut(copy_out::CopyOut),
     /// The empty statement.
     Empty,
 }

@@ -18,8 +18,9 @@ use query::context::StatementContext;
 use query::memory::Spool;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::AbortOnDropHandle;
+use txn::sequences;
 
-use crate::result::ResultStream;
+use crate::result::stream::ResultStream;
 use crate::session::SessionState;
 
 /// Kernels of all sessions that wait at a time, each with a thread. More could leave none for the functions.
@@ -58,14 +59,14 @@ impl Caller {
         let (answer, answered) = oneshot::channel();
         let request = Request { invocation, rows, answer };
         let gone = || Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request");
-        txn::sequences::wait(async {
+        sequences::wait(async {
             self.0.send(request).await.map_err(|_| gone())?;
             answered.await.map_err(|_| gone())?
         })
     }
 }
 
-/// Makes ready for the calls of a plan; `None` when it has none.
+/// Opens the channel for the calls of a plan; `None` when it has none.
 pub fn expected(session: &SessionState, plan: &LogicalPlan, context: &StatementContext) -> Option<mpsc::Receiver<Request>> {
     let mut found = false;
     let walked = plan.apply_with_subqueries(|node| {

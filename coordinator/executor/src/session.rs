@@ -1,15 +1,17 @@
 //! What one client has: settings, prepared statements, a transaction.
 //!
-//! [`SessionState`] is state only: it knows nothing of messages, and does not dispatch statements. The files of this folder group its methods by subject.
+//! [`SessionState`] is state only: it knows nothing of messages, and does not dispatch statements.
+//! The files of this folder hold its parts, and its methods by subject.
 
 pub mod call_stack;
 pub mod definer;
 pub mod prepared_statements;
-pub mod roles;
+mod roles;
 pub mod set_statement;
-pub mod settings;
+mod settings;
+pub mod statement_state;
 pub mod temporary_tables;
-pub mod transaction;
+mod transaction;
 
 use std::sync::Arc;
 
@@ -23,7 +25,6 @@ use parking_lot::Mutex;
 use schema::schema_view::SchemaView;
 use schema::settings::Settings;
 use schema::settings::scope::{SetByFunction, SettingsScope};
-use schema::write_set::RowEvent;
 use sql::parse::ParsedStatement;
 use txn::advisory_locks::SessionLocks;
 use txn::coordinator::{ConnectedSession, Coordinator};
@@ -34,14 +35,13 @@ use txn::transaction_block::TransactionBlock;
 use txn::transaction_numbers::TransactionNumbers;
 use types::object_names::{self, ObjectNames};
 
-use crate::constraints::foreign_keys::check::FoundKeys;
 use crate::cursors::Cursors;
 use crate::hosts::Hosts;
 use crate::prepared::Prepared;
 use crate::session::call_stack::CallStack;
 use crate::session::prepared_statements::PreparedStatements;
+use crate::session::statement_state::StatementState;
 use crate::triggers::firing::TransitionTables;
-use crate::triggers::{Assigned, ChangedRows};
 
 /// Where a plan that ran is left for whoever wants to tell of it.
 pub type ObservedPlan = Arc<Mutex<Option<Arc<dyn ExecutionPlan>>>>;
@@ -95,21 +95,6 @@ pub struct SessionState {
     pub entered: Vec<definer::Entered>,
     pub calls: CallStack,
     pub hosts: Hosts,
-}
-
-/// What one statement notes of the rows that it writes, for constraints and triggers. A function that it calls starts with an empty one.
-#[derive(Default)]
-pub struct StatementState {
-    /// The rows that it wrote, as far as foreign keys and triggers must know of them.
-    pub row_events: Vec<RowEvent>,
-    /// The referenced rows that it has found.
-    pub found_keys: FoundKeys,
-    /// The columns that it assigns, for UPDATE OF triggers.
-    pub assigned: Assigned,
-    /// The rows that it has changed, for transition tables.
-    pub changed_rows: ChangedRows,
-    /// Set by TRUNCATE and table rewrites: no row is looked at for foreign keys or triggers.
-    pub ignores_row_events: bool,
 }
 
 impl SessionState {

@@ -1,14 +1,15 @@
 //! BEGIN, COMMIT, ROLLBACK, SAVEPOINT, and what SET says of transactions.
 
-pub mod import_snapshot;
+pub(crate) mod import_snapshot;
 
 use common::error::Report;
 use common::sqlstate::SqlState;
 use schema::isolation::{Isolation, Modes, NewModes};
+use schema::names::folded;
 use sql::bound::{BoundCursor, BoundStatement};
 use sql::parse::{ParsedStatement, Syntax};
 use sql::transaction_syntax::TwoPhase;
-use sqlparser::ast::{Ident, Set, Statement, TransactionAccessMode, TransactionIsolationLevel, TransactionMode};
+use sqlparser::ast::{Set, Statement, TransactionAccessMode, TransactionIsolationLevel, TransactionMode};
 
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
@@ -69,7 +70,7 @@ impl StatementKind {
 }
 
 /// Whether a failed block takes a statement: what ends the block or goes back to a savepoint, and nothing at all.
-pub fn ends_block(statement: &ParsedStatement) -> bool {
+pub(crate) fn ends_block(statement: &ParsedStatement) -> bool {
     match &statement.syntax {
         Syntax::Statement(tree) => matches!(tree.as_ref(), Statement::Commit { .. } | Statement::Rollback { .. }),
         Syntax::Empty | Syntax::TwoPhase(TwoPhase::Prepare) => true,
@@ -88,7 +89,7 @@ pub async fn execute(session: &mut SessionState, prepared: &Prepared, tree: &Sta
         Statement::Rollback { chain, savepoint: None } => end(session, false, *chain).await.map(Some),
         Statement::Rollback { savepoint: Some(name), .. } => {
             require_block(session, "ROLLBACK TO SAVEPOINT")?;
-            let place = session.transaction.savepoint(&name_of(name))?;
+            let place = session.transaction.savepoint(&folded(name))?;
             session.roll_back_to_savepoint(place).await?;
             command("ROLLBACK")
         }
@@ -99,12 +100,12 @@ pub async fn execute(session: &mut SessionState, prepared: &Prepared, tree: &Sta
         }
         Statement::Savepoint { name } => {
             require_block(session, "SAVEPOINT")?;
-            session.set_savepoint(name_of(name));
+            session.set_savepoint(folded(name));
             command("SAVEPOINT")
         }
         Statement::ReleaseSavepoint { name } => {
             require_block(session, "RELEASE SAVEPOINT")?;
-            let place = session.transaction.savepoint(&name_of(name))?;
+            let place = session.transaction.savepoint(&folded(name))?;
             session.release_savepoint(place);
             command("RELEASE")
         }
@@ -114,10 +115,6 @@ pub async fn execute(session: &mut SessionState, prepared: &Prepared, tree: &Sta
 
 fn command(tag: &str) -> Result<Option<StatementResult>, Report> {
     Ok(Some(StatementResult::Command(tag.to_owned())))
-}
-
-fn name_of(ident: &Ident) -> String {
-    if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_ascii_lowercase() }
 }
 
 fn require_block(session: &SessionState, what: &str) -> Result<(), Report> {

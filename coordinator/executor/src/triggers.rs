@@ -24,7 +24,7 @@ use common::error::Report;
 use common::ids::Oid;
 use functions::context::SessionSettings;
 use schema::schema_view::SchemaView;
-use schema::target_table::{TargetTable, watchers};
+use schema::target_table::{self, TargetTable, watchers};
 use schema::write_set::RowEvent;
 use sql::bound::{BoundStatement, ConflictAction};
 use txn::deferred::{Task, What};
@@ -99,14 +99,8 @@ pub struct Written {
     is_named: bool,
 }
 
-/// The rows that a statement has changed, before and after, by table and event: for triggers that read them as tables.
-pub type ChangedRows = HashMap<(Oid, &'static str), (Vec<Vec<Datum>>, Vec<Vec<Datum>>)>;
-
-/// The columns that a statement assigns, by table: UPDATE OF asks for them.
-pub type Assigned = HashMap<Oid, Vec<i16>>;
-
 /// Whether a statement writes a table that has triggers.
-pub fn concern(statement: &BoundStatement, view: &SchemaView, settings: &SessionSettings) -> Result<bool, Report> {
+pub(crate) fn concern(statement: &BoundStatement, view: &SchemaView, settings: &SessionSettings) -> Result<bool, Report> {
     Ok(!written(statement, view, settings)?.is_empty())
 }
 
@@ -170,7 +164,7 @@ fn written(statement: &BoundStatement, view: &SchemaView, settings: &SessionSett
 }
 
 /// Begins a statement: the tables whose triggers it fires, after those BEFORE it.
-pub async fn before_statement(session: &mut SessionState, statement: &BoundStatement) -> Result<Vec<Written>, Report> {
+pub(crate) async fn before_statement(session: &mut SessionState, statement: &BoundStatement) -> Result<Vec<Written>, Report> {
     if session.statement.ignores_row_events {
         return Ok(Vec::new());
     }
@@ -189,7 +183,7 @@ pub async fn before_statement(session: &mut SessionState, statement: &BoundState
 }
 
 /// Ends it.
-pub async fn after_statement(session: &mut SessionState, written: &[Written]) -> Result<(), Report> {
+pub(crate) async fn after_statement(session: &mut SessionState, written: &[Written]) -> Result<(), Report> {
     fire_for_statement(session, written, false).await
 }
 
@@ -235,7 +229,7 @@ fn is_assigned(session: &SessionState, trigger: &Trigger, table: Oid, rows: Opti
     match (session.statement.assigned.get(&table), rows) {
         (Some(assigned), _) => trigger.columns.iter().any(|column| assigned.contains(column)),
         (None, Some((old, new))) => trigger.columns.iter().any(|column| {
-            let at = schema::target_table::place(*column);
+            let at = target_table::place(*column);
             old.get(at) != new.get(at)
         }),
         (None, None) => true,
@@ -243,12 +237,12 @@ fn is_assigned(session: &SessionState, trigger: &Trigger, table: Oid, rows: Opti
 }
 
 /// The visible row that is inserted in place of this one; `None`: none.
-pub async fn insert_row(session: &mut SessionState, target: &TargetTable, new: Vec<Datum>) -> Result<Option<Vec<Datum>>, Report> {
+pub(crate) async fn insert_row(session: &mut SessionState, target: &TargetTable, new: Vec<Datum>) -> Result<Option<Vec<Datum>>, Report> {
     before_row(session, target, Event::Insert, None, Some(new)).await
 }
 
 /// The visible row that a stored one is changed to; `None`: it stays as it is.
-pub async fn update_row(
+pub(crate) async fn update_row(
     session: &mut SessionState,
     target: &TargetTable,
     old: &[Datum],
@@ -261,7 +255,7 @@ pub async fn update_row(
 }
 
 /// Whether a stored row is deleted.
-pub async fn delete_row(session: &mut SessionState, target: &TargetTable, old: &[Datum]) -> Result<bool, Report> {
+pub(crate) async fn delete_row(session: &mut SessionState, target: &TargetTable, old: &[Datum]) -> Result<bool, Report> {
     if target.table.triggers.is_empty() {
         return Ok(true);
     }
@@ -293,7 +287,7 @@ async fn before_row(
 }
 
 /// Of what was written, the rows that triggers must know of.
-pub fn after_row_events(session: &SessionState, events: &[RowEvent]) -> Result<Vec<RowEvent>, Report> {
+pub(crate) fn after_row_events(session: &SessionState, events: &[RowEvent]) -> Result<Vec<RowEvent>, Report> {
     let (view, settings) = (session.view(), session.expression_settings());
     let mut fires: HashMap<Oid, bool> = HashMap::new();
     let mut out = Vec::new();
@@ -312,7 +306,7 @@ pub fn after_row_events(session: &SessionState, events: &[RowEvent]) -> Result<V
 }
 
 /// Runs the triggers FOR EACH ROW behind the changes; those of constraints that are deferred wait for the end of the transaction.
-pub async fn after_rows(session: &mut SessionState, events: Vec<RowEvent>) -> Result<(), Report> {
+pub(crate) async fn after_rows(session: &mut SessionState, events: Vec<RowEvent>) -> Result<(), Report> {
     keep_changed(session, &events)?;
     let (mut deferred, mut of_keys) = (Vec::new(), KeyChecks::new());
     for event in events {
@@ -372,7 +366,7 @@ fn keep_changed(session: &mut SessionState, events: &[RowEvent]) -> Result<(), R
 }
 
 /// Runs the triggers that have waited.
-pub async fn after_deferred(session: &mut SessionState, tasks: &[Task]) -> Result<(), Report> {
+pub(crate) async fn after_deferred(session: &mut SessionState, tasks: &[Task]) -> Result<(), Report> {
     let mut of_keys = KeyChecks::new();
     for task in tasks {
         let What::Fires(event) = &task.what else { continue };
@@ -409,7 +403,7 @@ async fn after_row(session: &mut SessionState, target: &TargetTable, trigger: &T
 }
 
 /// Carries out the change of a view's row by its triggers: the row that comes of it; `None`: there was nothing to change.
-pub async fn instead_of(
+pub(crate) async fn instead_of(
     session: &mut SessionState,
     view: &Arc<View>,
     event: Event,

@@ -1,10 +1,17 @@
-//! WRITE ME
+//! DML through a plan. Statements on one row by its key are in `point`.
+//!
+//! - `insert` and `on_conflict`: INSERT.
+//! - `update_delete`: the plan returns each row's key, version, and old and new columns. The keys are locked; if a row has changed, the locks are kept and the
+//!   plan runs again at a new snapshot. `found_rows` holds the rows until they are written.
+//! - `modifying_ctes` and `merge`: statements that make several changes at one snapshot.
+//! - `instead_of`: DML on views with INSTEAD OF triggers.
+//! - `returning`: RETURNING.
 
-pub mod found_rows;
-pub mod insert;
+pub(crate) mod found_rows;
+pub(crate) mod insert;
 pub(crate) mod instead_of;
-pub mod merge;
-pub mod modifying_ctes;
-pub mod on_conflict;
-pub mod returning;
-pub mod update_delete;
+pub(crate) mod merge;
+pub(crate) mod modifying_ctes;
+pub(crate) mod on_conflict;
+pub(crate) mod returning;
+pub(crate) mod update_delete;

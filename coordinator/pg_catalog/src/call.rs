@@ -20,13 +20,15 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use common::user_types::DomainCheck;
+use executor::read_only;
 use schema::built_in::objects::{self, ListedIndex};
-use schema::built_in::{definitions, pg_type};
+use schema::built_in::{self, definitions, pg_type};
 use schema::names;
+use schema::privileges::{check_sequence as check_sequence_privileges, row_security};
 use types::quoting::quote_ident;
 
 use crate::context::SystemContext;
-use crate::{definition_text, partition_constraint, roles, rows, view_text};
+use crate::{definition_text, partition_constraint, roles, routine_text, rows, view_text};
 
 /// Answers a function.
 pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result<Datum, Report> {
@@ -64,7 +66,7 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result
             other => Ok(other.clone()),
         },
         "pg_get_expr" => stored_expression(system, &args),
-        "nextval" | "setval" if system.read_only => Err(executor::read_only::refused(&format!("{name}()"))),
+        "nextval" | "setval" if system.read_only => Err(read_only::refused(&format!("{name}()"))),
         "nextval" | "currval" | "setval" => {
             check_sequence(system, name, Oid(args.oid(0)?))?;
             sequence_call(system, name, &args)
@@ -93,7 +95,7 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result
         _ if name.starts_with("pg_get_function") => Ok(text(about_function(system, name, Oid(args.oid(0)?)))),
         "pg_describe_object" => Ok(text(descriptions::describe(system, Oid(args.oid(0)?), Oid(args.oid(1)?), args.int4(2)?))),
         "pg_sequence_parameters" => sequence_parameters(system, Oid(args.oid(0)?)),
-        _ if name.ends_with("_is_visible") => Ok(rows::types::is_known(name, args.oid(0)?).map_or(Datum::Null, Datum::Bool)),
+        _ if name.ends_with("_is_visible") => Ok(rows::pg_catalog::types::is_known(name, args.oid(0)?).map_or(Datum::Null, Datum::Bool)),
         "current_setting" | "set_config" | "pg_postmaster_start_time" | "pg_conf_load_time" => server::call(system, name, &args),
         "pg_notify" | "set_of_pg_listening_channels" | "pg_notification_queue_usage" => server::notification_call(system, name, &args),
         "shobj_description" => Ok(server::shared_comment(system, Oid(args.oid(0)?), args.text(1)?)),
@@ -109,8 +111,8 @@ fn other_object(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Opt
         args.oid(0).map(|oid| text(system.catalog.table(Oid(oid)).and_then(|table| shown(&table))))
     };
     Some(match name {
-        "pg_get_statisticsobjdef" => about_statistics(rows::statistics::definition),
-        "pg_get_statisticsobjdef_columns" => about_statistics(rows::statistics::columns),
+        "pg_get_statisticsobjdef" => about_statistics(rows::pg_catalog::statistics::definition),
+        "pg_get_statisticsobjdef_columns" => about_statistics(rows::pg_catalog::statistics::columns),
         "pg_get_partkeydef" => of_table(&|table| definition_text::partition_key(table)),
         "pg_get_partition_constraintdef" => of_table(&|table| partition_constraint::definition(system, table)),
         "pg_identify_object_as_address" => identities::identify_as_address(system, args),
@@ -151,8 +153,7 @@ fn relation_fact(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Re
         "pg_indexam_has_property" => Ok(access_method_property(args.oid(0)?, args.text(1)?)),
         "row_security_active" => {
             let user = system.settings.role;
-            let is_active =
-                |table| schema::privileges::row_security(&system.catalog, user, table, None, true).is_ok_and(|found| found.is_some());
+            let is_active = |table| row_security(&system.catalog, user, table, None, true).is_ok_and(|found| found.is_some());
             Ok(exists(system, args)?.map_or(Datum::Null, |table| Datum::Bool(is_active(table))))
         }
         _ => Err(Report::unsupported(format!("function {name}()"))),
@@ -172,7 +173,7 @@ fn check_sequence(system: &SystemContext, name: &str, sequence: Oid) -> Result<(
     if is_free {
         return Ok(());
     }
-    schema::privileges::check_sequence(&system.catalog, system.settings.role, sequence, any_of)
+    check_sequence_privileges(&system.catalog, system.settings.role, sequence, any_of)
 }
 
 fn sequence_call(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Result<Datum, Report> {
@@ -189,12 +190,12 @@ fn sequence_call(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Re
 fn about_function(system: &SystemContext, name: &str, oid: Oid) -> Option<String> {
     let of_user = system.catalog.routine(oid);
     match (name, of_user) {
-        ("pg_get_function_arguments", Some(routine)) => Some(rows::routines::arguments(system, routine, true)),
-        ("pg_get_function_identity_arguments", Some(routine)) => Some(rows::routines::arguments(system, routine, false)),
-        ("pg_get_function_arguments" | "pg_get_function_identity_arguments", None) => schema::built_in::functions::arguments(oid),
-        ("pg_get_function_result", Some(routine)) => rows::routines::result(system, routine),
-        ("pg_get_function_result", None) => schema::built_in::functions::result(oid),
-        ("pg_get_functiondef", Some(routine)) => Some(rows::routines::definition(system, routine)),
+        ("pg_get_function_arguments", Some(routine)) => Some(routine_text::arguments(system, routine, true)),
+        ("pg_get_function_identity_arguments", Some(routine)) => Some(routine_text::arguments(system, routine, false)),
+        ("pg_get_function_arguments" | "pg_get_function_identity_arguments", None) => built_in::functions::arguments(oid),
+        ("pg_get_function_result", Some(routine)) => routine_text::result(system, routine),
+        ("pg_get_function_result", None) => built_in::functions::result(oid),
+        ("pg_get_functiondef", Some(routine)) => Some(routine_text::definition(system, routine)),
         _ => None,
     }
 }
@@ -433,7 +434,7 @@ fn filenode(system: &SystemContext, oid: Oid) -> Result<Datum, Report> {
 fn sequence_parameters(system: &SystemContext, oid: Oid) -> Result<Datum, Report> {
     let missing = || Report::new(SqlState::UNDEFINED_TABLE, format!("relation with OID {} does not exist", oid.0));
     let sequence = system.catalog.sequence(oid).ok_or_else(missing)?;
-    schema::privileges::check_sequence(&system.catalog, system.settings.role, oid, ObjectClass::Sequence.all())?;
+    check_sequence_privileges(&system.catalog, system.settings.role, oid, ObjectClass::Sequence.all())?;
     let number = Datum::Int8;
     let (start, min, max) = (number(sequence.start), number(sequence.min), number(sequence.max));
     let rest = [number(sequence.increment), Datum::Bool(sequence.cycle), number(sequence.cache), Datum::Oid(sequence.ty.oid().0)];
@@ -472,7 +473,7 @@ fn index_property(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum,
 }
 
 fn access_method_property(oid: u32, property: &str) -> Datum {
-    if oid != rows::relations::BTREE.0 {
+    if oid != rows::pg_catalog::relations::BTREE.0 {
         return Datum::Null;
     }
     match property.to_ascii_lowercase().as_str() {

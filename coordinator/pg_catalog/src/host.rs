@@ -79,7 +79,7 @@ impl SystemCatalog for PgCatalog {
 
 impl CatalogFunctions for PgCatalog {
     fn lookup(&self, session: &SessionState, view: &SchemaView) -> Arc<dyn CatalogLookup> {
-        Arc::new(SystemContext::new(session, view))
+        Arc::new(SystemContext::new(session, view, &Self))
     }
 
     fn prefetch<'a>(&self, plan: &'a LogicalPlan, statement: &'a StatementContext) -> BoxFuture<'a, ()> {

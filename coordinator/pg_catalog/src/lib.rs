@@ -1,18 +1,30 @@
-//! The system relations: `pg_catalog`, `information_schema` and `partita`, computed from the statement's own catalog state.
+//! The system relations of `pg_catalog`, `information_schema` and `partita`, and the functions that read the catalog or the session.
 //!
-//! A relation is a name, an oid and columns (`definitions`, from the lists beside it, which are PostgreSQL's own) and a function that makes its rows
-//! (`rows`, one file for each family). A relation without such a function is empty because nothing of its kind exists here. `provider` puts the rows
-//! into a plan. [`SystemContext`] is the session's side: it answers functions that read the catalog, such as `'t'::regclass` and `pg_get_indexdef`.
+//! The names, oids and columns of the relations are in `schema::built_in`. From the top:
 //!
-//! PostgreSQL's own objects (types, schemas, collations) have PostgreSQL's oids. The whole cluster is one database that every name connects to.
+//! - [`host`]: the only public module. It implements the traits through which `schema` and `executor` call this crate.
+//! - `provider` and `sequence_row`: a system relation or a sequence as a table in a plan.
+//! - `catalog_lookup` and `object_names`: what kernels call. `call` has the functions by name, such as `pg_get_indexdef` and `nextval`.
+//! - `rows`: one function for the rows of each relation, in one folder for each schema.
+//! - `definition_text`, `view_text`, `routine_text`, `partition_constraint` and `signatures`: objects as SQL text.
+//! - `context`: `SystemContext`, one statement's view of its session. `roles`: role names and access lists. `sizes`: partition sizes from the workers.
+//!
+//! Invariants:
+//!
+//! - No rows are stored: they are computed when a scan is planned, from the statement's own catalog state.
+//! - A relation without a row function is empty, because no object of its kind exists here.
+//! - Built-in objects have PostgreSQL's oids.
 
 mod call;
+mod catalog_lookup;
 mod context;
 mod definition_text;
 pub mod host;
+mod object_names;
 mod partition_constraint;
 mod provider;
 mod roles;
+mod routine_text;
 mod rows;
 mod sequence_row;
 mod signatures;

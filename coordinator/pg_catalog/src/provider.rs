@@ -21,7 +21,7 @@ use schema::built_in::definitions::SystemRelation;
 use sql::schema::TABLE_OID;
 
 use crate::context::SystemContext;
-use crate::rows::{Reading, Row, RowSource, source};
+use crate::rows::{Reading, Row, RowSource, information_schema, partita, pg_catalog};
 
 /// The provider of one system relation.
 pub(super) struct SystemView {
@@ -75,6 +75,15 @@ impl TableProvider for SystemView {
         let batch = batch(self.relation, &self.schema, &wanted, &rows)?;
         let schema = batch.schema();
         Ok(MemorySourceConfig::try_new_exec(&[vec![batch]], schema, None)?)
+    }
+}
+
+/// The source of a relation's rows.
+pub(super) fn source(schema: &str, name: &str) -> RowSource {
+    match schema {
+        "pg_catalog" => pg_catalog::source(name),
+        "information_schema" => information_schema::source(name),
+        _ => partita::source(name),
     }
 }
 

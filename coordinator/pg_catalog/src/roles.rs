@@ -5,6 +5,7 @@ use catalog::roles::BOOTSTRAP;
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::Oid;
+use schema::privileges;
 
 /// The owner of what the system is born with.
 pub(super) const OWNER_OID: Oid = BOOTSTRAP;
@@ -37,6 +38,6 @@ pub(super) fn shown_acl(state: &CatalogState, acl: &Acl) -> Datum {
 
 /// What was said of an object's privileges; NULL for nothing.
 pub(super) fn said_acl(state: &CatalogState, class: ObjectClass, object: Oid) -> Datum {
-    let acl = state.said_acl(object).or_else(|| schema::privileges::system_acl(state, class, object));
+    let acl = state.said_acl(object).or_else(|| privileges::system_acl(state, class, object));
     acl.map_or(Datum::Null, |acl| shown_acl(state, &acl))
 }

@@ -6,7 +6,7 @@ use catalog::routines::RoutineType;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use schema::built_in::functions::Operator;
+use schema::built_in::functions::{self, Operator};
 use schema::built_in::objects;
 use schema::built_in::pg_type::type_oid;
 use schema::names;
@@ -44,7 +44,7 @@ fn parts<'t>(system: &SystemContext, text: &'t str) -> Result<(&'t str, Vec<u32>
 /// The function that `name(type, …)` means.
 pub(super) fn function(system: &SystemContext, text: &str) -> Result<Option<Oid>, Report> {
     let (name, types) = parts(system, text)?;
-    match schema::built_in::functions::by_signature(&names::split(name)?, &types) {
+    match functions::by_signature(&names::split(name)?, &types) {
         Some(oid) => Ok(Some(oid)),
         None => Ok(system.routines_named(name)?.into_iter().find(|routine| routine.input_oids() == types).map(|routine| routine.oid)),
     }
@@ -59,8 +59,8 @@ pub(super) fn function_text(system: &SystemContext, oid: Oid) -> Option<String> 
             Some(shown(name, routine.input_names()))
         }
         None => {
-            let (name, types) = schema::built_in::functions::signature(oid)?;
-            Some(shown(quote_ident(name), types.iter().map(|ty| schema::built_in::functions::type_name(Oid(*ty))).collect()))
+            let (name, types) = functions::signature(oid)?;
+            Some(shown(quote_ident(name), types.iter().map(|ty| functions::type_name(Oid(*ty))).collect()))
         }
     }
 }
@@ -77,7 +77,7 @@ fn symbol(text: &str) -> Option<&str> {
 /// The only operator of a name; 42725 when there are several.
 pub(super) fn operator(text: &str) -> Result<Option<Oid>, Report> {
     let Some(symbol) = symbol(text) else { return Ok(None) };
-    let mut found = schema::built_in::functions::operators().filter(|operator| operator.symbol == symbol);
+    let mut found = functions::operators().filter(|operator| operator.symbol == symbol);
     match (found.next(), found.next()) {
         (Some(_), Some(_)) => Err(Report::new(SqlState::AMBIGUOUS_FUNCTION, format!("more than one operator named {text}"))),
         (first, _) => Ok(first.map(|operator| operator.oid)),
@@ -104,7 +104,7 @@ pub(super) fn operator_of_types(system: &SystemContext, text: &str) -> Result<Op
         let left = made.left.as_ref().map_or(0, |ty| type_oid(ty).0);
         made.name == symbol && (left, type_oid(&made.right).0) == operands && system.is_in_search_path(made.schema)
     };
-    let own = schema::built_in::functions::operators().find(is_it).map(|operator| operator.oid);
+    let own = functions::operators().find(is_it).map(|operator| operator.oid);
     Ok(own.or_else(|| system.catalog.operators().find(is_made).map(|made| made.oid)))
 }
 
@@ -113,18 +113,18 @@ pub(super) fn operator_text(system: &SystemContext, oid: Oid, with_types: bool) 
     if let Some(made) = system.catalog.operators().find(|operator| operator.oid == oid) {
         return made_operator_text(system, made, with_types);
     }
-    let operator = schema::built_in::functions::operators().find(|operator| operator.oid == oid)?;
+    let operator = functions::operators().find(|operator| operator.oid == oid)?;
     if with_types {
-        let name = |ty: u32| if ty == 0 { NO_OPERAND.to_uppercase() } else { schema::built_in::functions::type_name(Oid(ty)) };
+        let name = |ty: u32| if ty == 0 { NO_OPERAND.to_uppercase() } else { functions::type_name(Oid(ty)) };
         return Some(format!("{}({},{})", operator.symbol, name(operator.left), name(operator.right)));
     }
-    let is_only = schema::built_in::functions::operators().filter(|other| other.symbol == operator.symbol).count() == 1;
+    let is_only = functions::operators().filter(|other| other.symbol == operator.symbol).count() == 1;
     Some(if is_only { operator.symbol.to_owned() } else { format!("pg_catalog.{}", operator.symbol) })
 }
 
 fn made_operator_text(system: &SystemContext, operator: &catalog::operators::Operator, with_types: bool) -> Option<String> {
     let left = operator.left.as_ref().map(type_oid);
-    let is_hidden = schema::built_in::functions::is_built_in_operator(&operator.name, left, type_oid(&operator.right));
+    let is_hidden = functions::is_built_in_operator(&operator.name, left, type_oid(&operator.right));
     let name = match system.is_in_search_path(operator.schema) && !is_hidden {
         true => operator.name.clone(),
         false => format!("{}.{}", quote_ident(objects::schema_name(&system.catalog, operator.schema)?), operator.name),

@@ -21,6 +21,7 @@ use schema::settings::Settings;
 use types::object_names::ObjectNames;
 
 use super::context::SystemContext;
+use super::host::PgCatalog;
 use super::provider;
 use super::rows::{Reading, Row, RowSource};
 
@@ -136,12 +137,12 @@ fn state() -> Arc<CatalogState> {
 }
 
 fn system() -> SystemContext {
-    SystemContext::alone(state(), SessionSettings::default(), Settings::new("postgres", "postgres"))
+    SystemContext::alone(state(), SessionSettings::default(), Settings::new("postgres", "postgres"), &PgCatalog)
 }
 
 async fn rows(system: &SystemContext, schema: &str, name: &str) -> Vec<Row> {
     let reading = Reading { catalog: &system.catalog, system };
-    match super::rows::source(schema, name) {
+    match provider::source(schema, name) {
         RowSource::Empty => Vec::new(),
         RowSource::Computed(rows) => rows(&reading),
         RowSource::Asked(rows) => rows(reading).await,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use catalog::objects::{Table, View, ViewQuery};
+use schema::schema_view;
 use sql::bind::deparse::Deparser;
 
 use crate::context::SystemContext;
@@ -11,7 +12,7 @@ use crate::definition_text::with_names;
 /// ` SELECT t.a,\n    t.b\n   FROM t;`
 pub(super) fn definition(system: &SystemContext, query: &ViewQuery, columns: &[String], pretty: bool) -> String {
     let deparser = Deparser { view: system.schema_view(), settings: &system.settings, pretty };
-    let view = Arc::new(schema::schema_view::query_info(query));
+    let view = Arc::new(schema_view::query_info(query));
     with_names(system, &deparser.query(&view, columns).unwrap_or_else(|_| format!(" {};", query.text)))
 }
 

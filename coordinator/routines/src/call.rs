@@ -21,10 +21,11 @@ use futures::future::BoxFuture;
 use plpgsql::tree::{Fragment, VariableId};
 use plpgsql::{Returns, Signature};
 use schema::privileges::check_routine;
-use schema::routine_signatures::inputs;
+use schema::routine_signatures::{self, inputs};
 use sql::bound::{BoundCall, OutputColumn};
 use sql::parse::parse_statements;
 
+use crate::aggregates;
 use crate::conversion::is_assignable;
 use crate::domains::{DomainValue, take_all};
 use crate::evaluate::{Outcome, add_context};
@@ -235,7 +236,7 @@ fn prepare(
 ) -> Result<Ready, Report> {
     let (types, result) = (&invocation.types, invocation.result);
     let routine = match &routine.aggregate {
-        Some(aggregate) => Arc::new(crate::aggregates::program(&routine, aggregate, types)?),
+        Some(aggregate) => Arc::new(aggregates::program(&routine, aggregate, types)?),
         None => routine,
     };
     let names: Vec<Option<String>> = routine.arguments.iter().map(|argument| argument.name.clone()).collect();
@@ -289,7 +290,7 @@ pub(crate) fn check(session: &mut SessionState, routine: Routine) -> Result<(), 
         RoutineType::Pseudo(_) => None,
     });
     let Some(types) = types.collect::<Option<Vec<SqlType>>>() else { return Ok(()) };
-    let (RoutineType::Value(result), _) = schema::routine_signatures::result(&routine) else { return Ok(()) };
+    let (RoutineType::Value(result), _) = routine_signatures::result(&routine) else { return Ok(()) };
     // What its names mean is a matter of its own settings.
     let has_entered = definer::enter(session, &routine)?;
     let invocation = Invocation { oid: routine.oid, types, result, collation: None };

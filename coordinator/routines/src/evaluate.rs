@@ -9,7 +9,7 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use executor::prepared::Prepared;
-use executor::result::{RowReader, StatementResult};
+use executor::result::{RowReader, RowsTag, StatementResult};
 use executor::routine_calls::expression::{Expression, only_row};
 use executor::session::SessionState;
 use functions::typed_expr::{DecimalForm, TypedExpr};
@@ -299,7 +299,7 @@ fn outcome_of(result: StatementResult) -> Result<Outcome, Report> {
     Ok(match result {
         StatementResult::Rows { columns, rows, tag } => {
             let (count, is_change) = match &tag {
-                executor::result::RowsTag::Fixed(tag) => (count_of(tag), tag != "SHOW"),
+                RowsTag::Fixed(tag) => (count_of(tag), tag != "SHOW"),
                 _ => (0, false),
             };
             Outcome { rows: Some(RowReader::new(rows, &columns)?), columns, count, is_change }

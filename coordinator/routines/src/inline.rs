@@ -10,6 +10,7 @@ use executor::session::SessionState;
 use executor::transaction_control::end_implicit;
 use plpgsql::{Returns, Signature};
 use schema::names::in_statement;
+use schema::privileges;
 
 use crate::instance::Instance;
 use crate::interpreter::Interpreter;
@@ -27,7 +28,7 @@ pub async fn execute(session: &mut SessionState, prepared: &Prepared, language: 
         }
         other => return Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("language \"{other}\" does not exist"))),
     }
-    schema::privileges::check_language(&session.state(), session.role(), language)?;
+    privileges::check_language(&session.state(), session.role(), language)?;
     let signature = Signature { name: NAME, arguments: &[], others: &[], returns: Returns::Void, returns_set: false };
     let program = plpgsql::parse(body, &signature).map_err(|error| in_statement(error, body, prepared.statement.source()))?;
     let instance = Arc::new(Instance::new(session, NAME.to_owned(), program, &[])?);

@@ -14,6 +14,7 @@ use functions::typed_expr::TypedExpr;
 use futures::future::BoxFuture;
 use plpgsql::tree::{Fragment, IntoClause, Part, Query, Statement, StatementKind, Target, VariableId};
 use sql::bound::OutputColumn;
+use txn::commit_phase;
 use types::record_text;
 
 use crate::conversion::{convert, with_element};
@@ -465,7 +466,7 @@ impl<'s> Interpreter<'s> {
             return Err(Report::new(SqlState::INVALID_TRANSACTION_TERMINATION, "invalid transaction termination"));
         }
         Box::pin(transaction_control::next_implicit(self.session, commit, chain)).await?;
-        txn::commit_phase::end();
+        commit_phase::end();
         Ok(())
     }
 }

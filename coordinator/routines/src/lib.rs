@@ -1,29 +1,28 @@
-//! Code that clients bring along: functions and procedures in SQL and PL/pgSQL, and DO.
+//! User-defined code: functions, procedures, aggregates and trigger functions in SQL and PL/pgSQL, and DO.
 //!
-//! A text is parsed once (the crate `plpgsql`) and becomes an [`instance::Instance`]: its variables have types, and each piece of SQL in it is bound when it
-//! runs first. An [`interpreter::Interpreter`] runs it inside of the session that called it, in the transaction that is open there.
+//! The crate `plpgsql` parses a body once. It becomes an `Instance`, whose variables have types and whose SQL fragments are bound when they first run. An
+//! `Interpreter` runs it in the calling session, in the transaction that is open there.
 //!
-//! | file | what it does |
+//! | file | contents |
 //! | --- | --- |
-//! | `inline` | DO |
-//! | `call` | functions and procedures |
-//! | `calls` | calls out of plans, whose kernels wait while the session runs the function |
-//! | `definer` | functions with the rights of their owner, or settings of their own |
-//! | `trigger` | functions of triggers |
-//! | `expression` | expressions with calls in them, computed without a plan |
-//! | `returned` | RETURN, and rows as values |
-//! | `signature` | what the binder knows of a function |
-//! | `instance` | types of variables; what was made of the pieces of SQL |
-//! | `names` | variables as names in SQL |
-//! | `slots` | values of variables, and assignments to parts of them |
-//! | `conversion` | from one type to another, as assignments do |
-//! | `evaluate` | expressions and statements of SQL |
+//! | [`programs`] | a session's compiled functions; the executor's entry point |
+//! | `call`, `trigger`, [`inline`] | functions and procedures; trigger functions; DO |
+//! | `aggregates` | user-defined aggregates, as generated PL/pgSQL |
+//! | `instance`, `names`, `slots` | the types of variables, their names in SQL, and their values |
 //! | `interpreter` | statements |
-//! | `loops`, `blocks`, `messages`, `cursors` | those with much to say |
+//! | `blocks`, `loops`, `cursors`, `messages`, `returned` | blocks with exception handlers; loops; cursors; RAISE and ASSERT; RETURN |
+//! | `evaluate` | SQL expressions and statements inside a body |
+//! | `conversion`, `domains` | assignment casts; domain checks of arguments and results |
+//!
+//! Invariants:
+//!
+//! - A compiled function is used only with the catalog version that it was compiled for.
+//! - The locks in `Programs` are never held while a function is compiled or run, because functions call each other.
+//! - Call depth is limited (`executor::session::call_stack`), and the stack grows on demand.
 
 mod aggregates;
 mod blocks;
-pub(crate) mod call;
+mod call;
 mod conversion;
 mod cursors;
 mod domains;
@@ -36,5 +35,5 @@ mod messages;
 mod names;
 pub mod programs;
 mod returned;
-pub(crate) mod slots;
-pub(crate) mod trigger;
+mod slots;
+mod trigger;

@@ -6,6 +6,7 @@ use common::sqlstate::SqlState;
 use common::types::Scalar;
 use plpgsql::conditions;
 use plpgsql::tree::{Fragment, Level, Raise, RaiseOption, Raised};
+use schema::settings;
 use types::{object_names, text_output};
 
 use crate::interpreter::Interpreter;
@@ -108,7 +109,7 @@ impl Interpreter<'_> {
     }
 
     pub(super) async fn assert(&mut self, condition: &Fragment, message: Option<&Fragment>) -> Result<(), Report> {
-        let is_off = |value: String| schema::settings::parse_bool(&value) == Some(false);
+        let is_off = |value: String| settings::parse_bool(&value) == Some(false);
         if self.session.settings.show("plpgsql.check_asserts").is_ok_and(is_off) {
             return Ok(());
         }

@@ -15,6 +15,7 @@ use futures::future::BoxFuture;
 use plpgsql::{Returns, Signature};
 
 use crate::call::on_stack;
+use crate::evaluate;
 use crate::instance::Instance;
 use crate::interpreter::Interpreter;
 use crate::programs::Programs;
@@ -101,7 +102,7 @@ async fn interpret(
     interpreter.returned.take().ok_or_else(|| {
         let message = "control reached end of trigger procedure without RETURN";
         let mut error = Report::new(SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message);
-        crate::evaluate::add_context(&mut error, &format!("PL/pgSQL function {}", instance.name));
+        evaluate::add_context(&mut error, &format!("PL/pgSQL function {}", instance.name));
         error
     })
 }
@@ -165,7 +166,7 @@ fn ready(programs: &Programs, session: &mut SessionState, firing: &Firing<'_>) -
 }
 
 /// TG_ARGV, whose subscripts begin at 0.
-pub(crate) fn arguments(given: &[String], session: &SessionState) -> Result<Slot, Report> {
+fn arguments(given: &[String], session: &SessionState) -> Result<Slot, Report> {
     let ty = SqlType::array_of(Scalar::Text.into());
     let quoted: Vec<String> = given.iter().map(|text| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))).collect();
     let bounds = given.len().checked_sub(1).map(|last| format!("[0:{last}]=")).unwrap_or_default();

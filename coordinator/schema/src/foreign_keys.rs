@@ -64,6 +64,7 @@ pub fn comparison(child: SqlType, parent: SqlType) -> Option<bool> {
 }
 
 impl CompiledKey {
+    /// Compiles a foreign key of the table `child`.
     pub fn new(state: &CatalogState, child: &Table, definition: &ForeignKey, settings: &SessionSettings) -> Result<Self, Report> {
         let gone = || Report::internal("a column or table of a foreign key has gone");
         let parent = state.table(definition.referenced).ok_or_else(gone)?;
@@ -162,6 +163,7 @@ impl CompiledKey {
             .with_detail(format!("Key {key} is still referenced from table \"{}\".", self.child_name))
     }
 
+    /// 23503 for `verbs` (such as "insert or update") on `table`; `on` is the referencing table, if the message names it.
     pub fn violation(&self, verbs: &str, table: &str, on: Option<&str>) -> Report {
         let name = &self.definition.name;
         let on = on.map(|table| format!(" on table \"{table}\"")).unwrap_or_default();

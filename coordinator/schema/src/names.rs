@@ -1,10 +1,11 @@
-//! Names of objects as SQL text: folding, quoting and splitting.
+//! Names of objects as SQL text (folding, quoting and splitting), and two adjustments of SQL text and positions for error messages.
 
 use common::error::Report;
 use common::sqlstate::SqlState;
 use sqlparser::ast::{Expr, Ident, ObjectName};
 use types::quoting::quote_ident;
 
+/// The schema, if given, and the name, both folded. A leading database name is dropped.
 pub fn split_name(name: &ObjectName) -> Result<(Option<String>, String), Report> {
     let mut parts = Vec::with_capacity(name.0.len());
     for part in &name.0 {
@@ -63,15 +64,15 @@ pub fn split(text: &str) -> Result<Vec<String>, Report> {
     }
 }
 
-/// A condition as errors show it: in parentheses, unless it is a column or a call.
-pub fn in_parentheses(text: &str) -> String {
+/// An expression of an index as errors show it: in parentheses, unless it is a column or a call.
+pub fn index_expression_text(text: &str) -> String {
     match sql::parse::parse_expression(text) {
         Ok(Expr::Identifier(_) | Expr::Function(_)) => text.to_owned(),
         _ => format!("({text})"),
     }
 }
 
-/// An error in a body tells its place in the whole statement, where the body stands in that as it is.
+/// Makes the position of an error in a routine's body relative to the whole statement; no position if that does not contain the body verbatim.
 pub fn in_statement(mut error: Report, body: &str, source: &str) -> Report {
     let before = source.find(body).map(|at| source[..at].chars().count());
     let place = before.and_then(|before| u32::try_from(before).ok());

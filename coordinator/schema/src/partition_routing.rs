@@ -1,4 +1,4 @@
-//! Rows of partitioned tables: to which partition one goes, and whether it belongs where it is.
+//! Declarative partitions: which one a row goes to, whether it belongs where it is, and their bounds as SQL text.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -182,6 +182,7 @@ fn shown(value: &Datum, ty: SqlType) -> String {
     }
 }
 
+/// The lower or upper bound of a range partition as SQL, in parentheses.
 pub fn ends(parent: &Table, ends: &[RangeEnd]) -> String {
     let columns = parent.partition_key.iter().flat_map(|key| &key.columns).filter_map(|attnum| parent.column(*attnum));
     let text = |(end, column): (&RangeEnd, &catalog::objects::Column)| match end {

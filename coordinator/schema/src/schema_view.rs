@@ -23,10 +23,10 @@ use sql::schema::{CatalogView, CheckOption, ColumnInfo, InsteadOf, RelationInfo,
 
 use crate::built_in::lookup;
 use crate::partition_routing::PartitionRouter;
-use crate::privileges::barred_schemas;
-use crate::routine_signatures;
+use crate::privileges::{self, barred_schemas};
 use crate::target_table::TargetTable;
 use crate::target_tree::TargetTree;
+use crate::{routine_signatures, settings};
 
 /// The numbers of databases' views, above those of single sessions.
 const DATABASES: u64 = 1 << 63;
@@ -160,7 +160,12 @@ impl SchemaView {
     }
 
     /// What writing to a table through views takes.
-    pub fn target_through(&self, oid: Oid, checks: &[ViewCheck], settings: &SessionSettings) -> Result<Option<Arc<TargetTable>>, Report> {
+    pub(crate) fn target_through(
+        &self,
+        oid: Oid,
+        checks: &[ViewCheck],
+        settings: &SessionSettings,
+    ) -> Result<Option<Arc<TargetTable>>, Report> {
         if checks.is_empty() {
             return self.target_table(oid, settings);
         }
@@ -290,7 +295,7 @@ fn instead_of(view: &View) -> InsteadOf {
 
 /// Whether a view has a storage parameter that is on.
 pub fn has_option(view: &View, option: &str) -> bool {
-    view.options.iter().any(|(name, value)| name == option && crate::settings::parse_bool(value).unwrap_or(false))
+    view.options.iter().any(|(name, value)| name == option && settings::parse_bool(value).unwrap_or(false))
 }
 
 /// A query that the catalog keeps, as a view's.
@@ -349,7 +354,7 @@ impl CatalogView for SchemaView {
         if !self.state.row_security(table).is_enabled {
             return Ok(None);
         }
-        crate::privileges::row_security(&self.state, settings.role, table, through, settings.row_security)
+        privileges::row_security(&self.state, settings.role, table, through, settings.row_security)
     }
 
     fn relation(&self, schema: &str, name: &str) -> Option<Arc<RelationInfo>> {

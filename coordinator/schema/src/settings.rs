@@ -422,7 +422,7 @@ impl Settings {
     }
 
     /// Back to what the settings were. Custom names that have come since stay known, and are empty.
-    pub fn go_back(&mut self, before: Self) {
+    pub(crate) fn go_back(&mut self, before: Self) {
         let later = std::mem::replace(self, before);
         later.values.keys().for_each(|name| self.know(name));
     }

@@ -12,24 +12,34 @@ use catalog::objects::{IndexColumn, Table};
 /// A storage parameter: name and value.
 pub type Parameter = (String, String);
 
+/// The method and columns of partitioning.
 pub const PARTITION_BY: &str = "partition_by";
 
+/// The split points of range partitions.
 pub const SPLIT_AT: &str = "split_at";
 
+/// The leading key columns, if a split point has values beyond the partition columns.
 pub const KEY_COLUMNS: &str = "key_columns";
 
+/// The number of hash partitions.
 pub const PARTITIONS: &str = "partitions";
 
+/// The number of hash buckets.
 pub const BUCKETS: &str = "buckets";
 
+/// Whether the number of partitions is fixed or dynamic.
 pub const POLICY: &str = "policy";
 
+/// An existing table whose co-location group this one joins.
 pub const COLOCATE_WITH: &str = "colocate_with";
 
+/// The name of a group of co-located tables.
 pub const COLOCATION_GROUP: &str = "colocation_group";
 
+/// Whether an index is local or global.
 pub const SCOPE: &str = "scope";
 
+/// Whether a global index is written synchronously or asynchronously.
 pub const MAINTENANCE: &str = "maintenance";
 
 /// The parameters of tables that PostgreSQL does not have.
@@ -38,6 +48,7 @@ const OF_TABLES: [&str; 8] = [PARTITION_BY, SPLIT_AT, KEY_COLUMNS, PARTITIONS, B
 /// The parameters of indexes that PostgreSQL does not have.
 pub const OF_INDEXES: [&str; 5] = [SCOPE, MAINTENANCE, PARTITION_BY, SPLIT_AT, PARTITIONS];
 
+/// The value of a parameter; the last one if it is given more than once.
 pub fn value<'a>(parameters: &'a [Parameter], name: &str) -> Option<&'a str> {
     parameters.iter().rev().find(|(given, _)| given == name).map(|(_, value)| value.as_str())
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use catalog::objects::{Enforcement, Generated, Index, IndexColumn, IndexScope, IndexState, Maintenance, PartitionMap, Table};
+use catalog::objects::{Enforcement, Generated, Index, IndexColumn, IndexScope, Maintenance, PartitionMap, Table};
 use catalog::shadow::own_name;
 use catalog::state::CatalogState;
 use catalog::triggers::Trigger;
@@ -29,6 +29,7 @@ use sql::bound::ViewCheck;
 use types::format_settings::FormatSettings;
 
 use crate::foreign_keys::TableKeys;
+use crate::names;
 use crate::partition_routing::Membership;
 use crate::write_set::{Destination, Refusal, RefusalKind, RowEvent, WriteSet};
 
@@ -86,6 +87,7 @@ pub struct IndexEntry {
 }
 
 impl IndexEntry {
+    /// What must hold of its key when it is written.
     pub fn precondition(&self) -> Precondition {
         if self.is_unique { Precondition::Absent } else { Precondition::None }
     }
@@ -194,7 +196,7 @@ impl TargetTable {
     }
 
     /// The same for rows that are written through views.
-    pub fn through_views(mut self, checks: &[ViewCheck], settings: &SessionSettings) -> Result<Self, Report> {
+    pub(crate) fn through_views(mut self, checks: &[ViewCheck], settings: &SessionSettings) -> Result<Self, Report> {
         let types: Vec<SqlType> = self.visible.iter().map(|&at| self.row_types[at]).collect();
         for check in checks {
             let condition = RowExpression::compile(&check.condition, &[("t", &types)], &[], Scalar::Bool.into(), settings)?;
@@ -225,6 +227,11 @@ impl TargetTable {
     /// Where the table's rows go.
     pub fn destination(&self) -> Destination<'_> {
         Destination { relation: self.table.storage, map: &self.map, bounds: &self.bounds, constraint: self.key_constraint }
+    }
+
+    /// The types of a visible row.
+    pub fn visible_types(&self) -> Vec<SqlType> {
+        self.visible.iter().map(|&at| self.row_types[at]).collect()
     }
 
     /// The stored row of a visible one; `row_id` fills the hidden column.
@@ -450,7 +457,7 @@ impl TargetTable {
     fn key_detail(&self, refusal: &Refusal, columns: &[i16], index: Option<&Index>, format: &FormatSettings) -> Option<String> {
         let of_table = |attnum: i16| self.table.column(attnum).map(|column| (column.name.clone(), column.ty));
         let of_index = |column: &IndexColumn| match &column.expression {
-            Some(expression) => Some((crate::names::in_parentheses(&expression.text), expression.ty)),
+            Some(expression) => Some((names::index_expression_text(&expression.text), expression.ty)),
             None => of_table(column.attnum),
         };
         let (shown, values): (Option<Vec<(String, SqlType)>>, _) = match (index, &refusal.row) {
@@ -501,11 +508,7 @@ impl SyncIndex {
         })
     }
 
-    /// Whether it may be read.
-    pub fn is_ready(&self) -> bool {
-        self.index.state == IndexState::Ready
-    }
-
+    /// Where the index's entries go.
     pub fn destination(&self) -> Destination<'_> {
         Destination { relation: self.index.storage, map: &self.map, bounds: &self.bounds, constraint: Some(self.index.oid) }
     }

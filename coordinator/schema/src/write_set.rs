@@ -58,7 +58,7 @@ impl WriteSet {
     }
 
     /// Notes a row that foreign keys must know of.
-    pub fn add_event(&mut self, event: RowEvent) {
+    pub(crate) fn add_event(&mut self, event: RowEvent) {
         self.events.push(event);
     }
 

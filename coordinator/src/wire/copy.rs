@@ -10,7 +10,7 @@ use common::sqlstate::SqlState;
 use executor::copy::copy_in::CopyIn;
 use executor::copy::copy_out::CopyOut;
 use executor::copy::files;
-use executor::result::ResultStream;
+use executor::result::stream::ResultStream;
 use executor::session::SessionState;
 use futures::StreamExt;
 use pgwire::messages::copy::{CopyDone, CopyInResponse, CopyOutResponse};

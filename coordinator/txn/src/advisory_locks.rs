@@ -379,7 +379,7 @@ async fn renew_leases(coordinator: &Coordinator) -> Result<(), Report> {
 }
 
 /// The worker that keeps the advisory locks.
-pub fn keeper(coordinator: &Coordinator) -> Result<Arc<dyn WorkerApi>, Report> {
+pub(crate) fn keeper(coordinator: &Coordinator) -> Result<Arc<dyn WorkerApi>, Report> {
     coordinator.worker(keeper_id(coordinator)?)
 }
 

@@ -317,7 +317,7 @@ impl Coordinator {
     }
 
     /// Whether the session with that number is one of this coordinator's.
-    pub fn is_connected(&self, pid: i32) -> bool {
+    pub(crate) fn is_connected(&self, pid: i32) -> bool {
         self.sessions.lock().contains_key(&pid)
     }
 

@@ -92,7 +92,7 @@ impl Deferred {
     }
 
     /// Whether a row of a table has yet to be looked at.
-    pub fn is_about(&self, table: Oid) -> bool {
+    pub(crate) fn is_about(&self, table: Oid) -> bool {
         self.tasks.iter().any(|task| task.child == table && !matches!(task.what, What::Gone { .. }))
     }
 
@@ -137,7 +137,7 @@ impl Deferred {
 
 impl Task {
     /// Whether it may wait at all.
-    pub fn can_wait(&self) -> bool {
+    pub(crate) fn can_wait(&self) -> bool {
         match &self.what {
             What::Referencing { .. } | What::Fires(_) => true,
             What::Gone { action, .. } => *action == ReferentialAction::NoAction,

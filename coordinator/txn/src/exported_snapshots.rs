@@ -13,9 +13,10 @@ use crate::coordinator::{ConnectedSession, Coordinator};
 /// How many snapshots one transaction may export.
 const EXPORTS_MAX: usize = 10_000;
 
-/// Bits of an identifier's last part: the modes of the exporting transaction.
+/// The bit of a serializable exporter in an identifier's last part.
 pub const SERIALIZABLE: u8 = 1;
 
+/// The bit of a read-only exporter.
 pub const READ_ONLY: u8 = 2;
 
 /// The transaction that a statement runs in, as far as an export needs it.
@@ -50,6 +51,7 @@ pub async fn export(coordinator: &Coordinator, session: &ConnectedSession, expor
     Ok(identifier)
 }
 
+/// The timestamp and the mode bits of an identifier.
 pub fn parse(identifier: &str) -> Option<(Timestamp, u8)> {
     let (at, modes) = (identifier.split_once('-')?.0, identifier.rsplit_once('-')?.1);
     Some((Timestamp(u64::from_str_radix(at, 16).ok()?), u8::from_str_radix(modes, 16).ok()?))

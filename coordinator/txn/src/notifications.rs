@@ -1,9 +1,9 @@
 //! LISTEN and NOTIFY.
 //!
-//! What a transaction notifies is kept with its session ([`pending`]) and handed out when it has committed: to this coordinator's own listeners, and to
-//! all other coordinators ([`outbox`]), which are waited for a little, so that who hears of the commit can rely on it. Each coordinator has one queue for
-//! its listeners, who read it at their own pace; a message that all have passed goes. Both are bounded: a transaction that would notify while one
-//! of them is full fails before it commits, as in PostgreSQL.
+//! What a transaction notifies is kept with its session ([`crate::pending_notifications`]) and handed out when it has committed: to this coordinator's own
+//! listeners, and to all other coordinators (`notification_outbox`), which are waited for a little, so that who hears of the commit can rely on it. Each
+//! coordinator has one queue for its listeners, who read it at their own pace; a message that all have passed goes. Both are bounded: a transaction that would
+//! notify while one of them is full fails before it commits, as in PostgreSQL.
 //!
 //! Coordinators know each other from the catalog. One whose first client listens makes sure before that all others know it.
 
@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use rpc::coordinator_api::{CoordinatorApi, Notified};
 use tokio::sync::{Notify, OnceCell};
 
-use crate::coordinator::Coordinator;
-use crate::notification_outbox::Outbox;
+use crate::coordinator::{CATALOG_WAIT, Coordinator};
+use crate::notification_outbox::{self, Outbox};
 use crate::pending_notifications::Listening;
 
 /// What the queue of a coordinator's listeners may hold, in bytes of channels and payloads.
@@ -203,7 +203,7 @@ impl Coordinator {
             self.notifications.outbox.add(&notified, others.iter().map(|other| other.name().to_owned()));
             (notified, others)
         };
-        crate::notification_outbox::deliver(self, others, notified.number).await;
+        notification_outbox::deliver(self, others, notified.number).await;
     }
 
     /// Takes what another coordinator hands over. A listener that may have missed something must hear of it: its connection ends.
@@ -229,7 +229,7 @@ impl Coordinator {
             }
             let is_listed = || self.cache.current().coordinators().any(|known| known.name == self.options.name);
             let mut versions = self.cache.subscribe();
-            let listing = tokio::time::timeout(crate::coordinator::CATALOG_WAIT, versions.wait_for(|_| is_listed()));
+            let listing = tokio::time::timeout(CATALOG_WAIT, versions.wait_for(|_| is_listed()));
             let listed = matches!(listing.await, Ok(Ok(_)));
             if !listed {
                 return Err(Report::new(SqlState::CONNECTION_FAILURE, "the catalog does not know this coordinator yet"));
@@ -237,7 +237,7 @@ impl Coordinator {
             let version = self.cache.current().version();
             for other in self.others() {
                 // One that is gone has no clients who notify.
-                let _answer = tokio::time::timeout(crate::coordinator::CATALOG_WAIT, other.sessions_at(version)).await;
+                let _answer = tokio::time::timeout(CATALOG_WAIT, other.sessions_at(version)).await;
             }
             Ok(())
         });

@@ -4,7 +4,7 @@
 //! indexes through the transaction's shadow ([`catalog::shadow`]). The end of the transaction publishes all of it in one step, together with the rows, or
 //! discards it.
 //!
-//! Who changes a table has it locked ([`ddl`]); others that write it, or change it too, wait. What two transactions could change all the same gives the
+//! Who changes a table has it locked (see the crate `ddl`); others that write it, or change it too, wait. What two transactions could change all the same gives the
 //! second to commit 40001. What only one of them changes does not disturb the other.
 
 use std::collections::HashMap;
@@ -29,6 +29,7 @@ use schema::write_set::WriteSet;
 
 use crate::coordinator::{CATALOG_WAIT, Coordinator};
 use crate::databases::OpenDatabase;
+use crate::sequences::SequenceMemory;
 use crate::transaction::{Committed, Transaction};
 
 /// How often a change is proposed again when the catalog changes under it.
@@ -251,7 +252,7 @@ impl SchemaChanges {
     }
 
     /// The changes, ready to be published: where the session's own sequences stand is written into them.
-    pub fn settled(&self, sequences: &crate::sequences::SequenceMemory) -> Vec<Change> {
+    pub fn settled(&self, sequences: &SequenceMemory) -> Vec<Change> {
         let mut made = self.changes.lock().made.clone();
         sequences.settle(&mut made);
         made

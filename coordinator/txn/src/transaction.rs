@@ -19,7 +19,7 @@ use schema::write_set::{Refusal, RefusalKind, WriteSet};
 
 use crate::coordinator::Coordinator;
 
-pub use crate::transaction::commit::commit_statement;
+pub use commit::commit_statement;
 
 /// How often a decision is told to a participant that does not answer; then it finds out by itself.
 const DECIDE_ATTEMPTS: u32 = 5;
@@ -220,7 +220,7 @@ impl Transaction {
     }
 
     /// When this is dropped half-way (a client has gone), dropping the transaction does the rest.
-    pub async fn abort_now(&mut self) {
+    pub(crate) async fn abort_now(&mut self) {
         decide(&self.coordinator, self.id, self.participants.keys().copied().collect(), Outcome::Aborted).await;
         self.finish();
     }
@@ -231,6 +231,7 @@ impl Transaction {
         self.coordinator.transactions.forget(self.id);
     }
 
+    /// Sends the outcome to all participants, in the background.
     pub fn tell(&self, outcome: Outcome) {
         let (coordinator, id) = (Arc::clone(&self.coordinator), self.id);
         let participants = self.participants.keys().copied().collect();

@@ -3,8 +3,8 @@
 //! # How it goes
 //!
 //! Whoever adds a row's change to a [`WriteSet`](schema::write_set::WriteSet) of a table that references others, or is referenced, leaves a
-//! [`RowEvent`] with it ([`TableKeys::concern`]); when the write is sent, the session keeps the event. At the end of the statement
-//! [`check::finish_statement`] makes [`Task`]s of the events, one for each constraint that is concerned, and carries them out in batches:
+//! `RowEvent` with it (`TableKeys::concern`); when the write is sent, the session keeps the event. At the end of the statement
+//! [`check::finish_statement`] makes `Task`s of the events, one for each constraint that is concerned, and carries them out in batches:
 //!
 //! - a row references something new: the rows that it references are locked KEY SHARE at their owners, so that they stay until the commit
 //!   (`parents`). One that is not there is a violation;
@@ -12,7 +12,7 @@
 //!   there is one (`children`). There may be none (NO ACTION, RESTRICT), or they are deleted or changed (`actions`), which leaves
 //!   new events, until no more are left.
 //!
-//! What is deferred waits in the transaction block ([`deferred`]) until the commit or SET CONSTRAINTS.
+//! What is deferred waits in the transaction block ([`txn::deferred`]) until the commit or SET CONSTRAINTS.
 //!
 //! # Why no orphan is missed
 //!
@@ -23,7 +23,7 @@
 //! # What it costs
 //!
 //! A statement that writes such a table runs in a transaction block of its own when there is none ([`execute`]). A table without foreign keys has no
-//! [`TableKeys`], and nothing is done for it.
+//! `TableKeys`, and nothing is done for it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -39,13 +39,14 @@ use schema::foreign_keys::CompiledKey;
 use schema::schema_view::SchemaView;
 use sql::bound::BoundStatement;
 
+use crate::execute;
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
 use crate::session::SessionState;
 use crate::transaction_control::end_implicit;
 
 mod actions;
-pub mod check;
+pub(crate) mod check;
 mod children;
 mod parents;
 
@@ -110,7 +111,7 @@ pub fn execute<'a>(
 ) -> BoxFuture<'a, Result<StatementResult, Report>> {
     Box::pin(async move {
         let is_alone = session.open_block(true);
-        let result = crate::execute::execute_checked(session, prepared, parameters).await;
+        let result = execute::execute_checked(session, prepared, parameters).await;
         if result.is_err() {
             session.statement.row_events.clear();
         }

@@ -5,6 +5,7 @@ use catalog::triggers::ConstraintTiming;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use schema::names;
 use sql::object_syntax::ConstraintNames;
 
 use super::foreign_keys::check;
@@ -37,7 +38,7 @@ pub async fn set_constraints(session: &mut SessionState, names: &ConstraintNames
 
 /// The deferrable constraints of a name, in the first schema that has one; another kind is refused when it is to be deferred.
 fn named(session: &SessionState, name: &sqlparser::ast::ObjectName, deferred: bool) -> Result<Vec<Oid>, Report> {
-    let (schema, bare) = schema::names::split_name(name)?;
+    let (schema, bare) = names::split_name(name)?;
     let (state, settings) = (session.state(), session.expression_settings());
     if let Some(schema) = schema.as_ref().filter(|schema| state.schema_named(schema).is_none()) {
         return Err(Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist")));

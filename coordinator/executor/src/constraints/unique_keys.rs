@@ -13,6 +13,7 @@ use common::sqlstate::SqlState;
 use common::types::SqlType;
 use query::stored_expression::IndexedValues;
 use rpc::worker_api::{LockMode, LockWait};
+use schema::names;
 use schema::target_table::{SyncIndex, TargetTable, place, table_key};
 use schema::write_set::RowEvent;
 use txn::transaction::Transaction;
@@ -177,7 +178,7 @@ pub async fn duplicated(
 ) -> Result<Option<String>, Report> {
     // What is told of each column, and how it is asked for.
     let parts = index.columns.iter().filter_map(|column| match &column.expression {
-        Some(expression) => Some((schema::names::in_parentheses(&expression.text), format!("({})", expression.text))),
+        Some(expression) => Some((names::index_expression_text(&expression.text), format!("({})", expression.text))),
         None => table.column(column.attnum).map(|c| (c.name.clone(), quote_ident(&c.name))),
     });
     let (names, quoted): (Vec<String>, Vec<String>) = parts.unzip();

@@ -22,7 +22,8 @@ use crate::copy::target::CopyTable;
 use crate::execute::execute_inside;
 use crate::prepared::Prepared;
 use crate::read::select;
-use crate::result::{ResultStream, Rows, StatementResult};
+use crate::result::stream::ResultStream;
+use crate::result::{Rows, StatementResult};
 use crate::session::SessionState;
 
 /// A COPY that gives data.

@@ -15,7 +15,7 @@ fn invalid(message: impl Into<String>) -> Report {
 }
 
 /// A COPY whose options are read.
-pub struct CopyShape<'a> {
+pub(super) struct CopyShape<'a> {
     pub relation: &'a str,
     /// The names of the columns that are copied.
     pub columns: &'a [&'a str],
@@ -27,7 +27,7 @@ pub struct CopyShape<'a> {
 }
 
 /// Reads the options of a statement.
-pub fn copy_options(options: &[CopyOption], shape: &CopyShape<'_>) -> Result<CopyOptions, Report> {
+pub(crate) fn copy_options(options: &[CopyOption], shape: &CopyShape<'_>) -> Result<CopyOptions, Report> {
     for (at, option) in options.iter().enumerate() {
         if options[..at].iter().any(|before| before.name == option.name) {
             return Err(refused(option, SqlState::SYNTAX_ERROR, "conflicting or redundant options"));

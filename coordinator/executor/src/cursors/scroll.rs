@@ -10,7 +10,7 @@ use common::sqlstate::SqlState;
 use futures::StreamExt;
 
 use super::spool::KeptBatches;
-use crate::result::ResultStream;
+use crate::result::stream::ResultStream;
 
 /// Whether a cursor goes back.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,7 +65,7 @@ impl ScrollRows {
     }
 
     /// The rows before, backwards, at most `limit`; `None` before the first, where the cursor then stands.
-    pub async fn backward(&mut self, limit: u64) -> Result<Option<RecordBatch>, Report> {
+    pub(crate) async fn backward(&mut self, limit: u64) -> Result<Option<RecordBatch>, Report> {
         self.check_backward()?;
         if self.at <= 1 {
             self.at = 0;
@@ -79,7 +79,7 @@ impl ScrollRows {
     }
 
     /// Lets the cursor stand on a row, or behind the last if there is no such row.
-    pub async fn go_to(&mut self, row: u64) -> Result<(), Report> {
+    pub(crate) async fn go_to(&mut self, row: u64) -> Result<(), Report> {
         if row < self.at {
             self.check_backward()?;
             self.at = row;
@@ -89,7 +89,7 @@ impl ScrollRows {
     }
 
     /// One row back, to show the current one again.
-    pub fn step_back(&mut self) {
+    pub(crate) fn step_back(&mut self) {
         self.at = self.at.saturating_sub(1);
     }
 
@@ -100,7 +100,7 @@ impl ScrollRows {
     }
 
     /// Reads all rows now, and keeps those that the cursor may still show.
-    pub async fn read_all(&mut self) -> Result<(), Report> {
+    pub(crate) async fn read_all(&mut self) -> Result<(), Report> {
         if self.scroll == Scroll::WhileKept && self.kept.begins_at() > 1 {
             self.scroll = Scroll::Never;
         }
@@ -111,7 +111,7 @@ impl ScrollRows {
     }
 
     /// 55000 for a cursor that goes forward only.
-    pub fn check_backward(&self) -> Result<(), Report> {
+    pub(crate) fn check_backward(&self) -> Result<(), Report> {
         if self.scroll == Scroll::Never { Err(forward_only()) } else { Ok(()) }
     }
 

@@ -9,10 +9,11 @@ use common::sqlstate::SqlState;
 use sql::bound::{BoundCursor, BoundDeclare, BoundStatement};
 use sql::cursor_syntax::Movement;
 
-use crate::cursors::{Cursor, CursorParts, KEY_COLUMNS, Scroll, ScrollRows, missing};
+use crate::cursors::{self, Cursor, CursorParts, KEY_COLUMNS, Scroll, ScrollRows, missing};
 use crate::execute::execute_by_plan;
 use crate::prepared::{Prepared, result_columns};
-use crate::result::{ResultStream, Rows, RowsTag, StatementResult};
+use crate::result::stream::ResultStream;
+use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::SessionState;
 
 /// The cursor that a statement goes through or ends; `None` for other statements.
@@ -77,7 +78,7 @@ async fn declare(
     parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
     if session.cursors.get(&declare.name).is_some() {
-        return Err(crate::cursors::duplicate(&declare.name));
+        return Err(cursors::duplicate(&declare.name));
     }
     if declare.hold {
         session.settings.roles().refuse_restricted("create a cursor WITH HOLD")?;

@@ -34,9 +34,11 @@ use schema::target_tree::TargetTree;
 use sql::LockedRows;
 use sql::bound::{BoundLocking, BoundRowLock, BoundStatement, LockPolicy, ROW_IDENTITY, RowCount, RowLockStrength};
 
+use crate::execute;
 use crate::locks::lock_rows::lock_each_tree_row;
 use crate::prepared::Prepared;
-use crate::read::select::{collect_rows, run_plan, statement_context};
+use crate::read::select::{run_plan, statement_context};
+use crate::result::stream::collect_rows;
 use crate::result::{Rows, StatementResult};
 use crate::session::SessionState;
 use crate::transaction_control::end_implicit;
@@ -52,7 +54,7 @@ const PURPOSE: &str = "the rows of a locking query";
 const SKIPPED_FIRST: usize = 128;
 
 /// Runs a statement that has locking queries.
-pub async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>, parameters: &[Datum]) -> Result<StatementResult, Report> {
+pub(crate) async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>, parameters: &[Datum]) -> Result<StatementResult, Report> {
     if let BoundStatement::Explain { analyze: false, .. } = prepared.bound.statement {
         return explain(session, prepared, parameters).await;
     }
@@ -92,7 +94,7 @@ async fn explain(session: &mut SessionState, prepared: &Arc<Prepared>, parameter
     }
     fill(&mut statement, &results)?;
     let filled = Arc::new(prepared.with_statement(statement));
-    Box::pin(crate::execute::execute_bound(session, &filled, parameters)).await
+    Box::pin(execute::execute_bound(session, &filled, parameters)).await
 }
 
 fn is_scan_of(plan: &LogicalPlan, number: usize) -> bool {
@@ -120,7 +122,7 @@ async fn run(session: &mut SessionState, prepared: &Arc<Prepared>, parameters: &
     let mut statement = prepared.bound.statement.clone();
     fill(&mut statement, &results)?;
     let filled = Arc::new(prepared.with_statement(statement));
-    Box::pin(crate::execute::execute_bound(session, &filled, parameters)).await
+    Box::pin(execute::execute_bound(session, &filled, parameters)).await
 }
 
 /// Puts the rows of the locking queries in their places in a statement.

@@ -28,7 +28,7 @@ pub async fn lock_rows(
 }
 
 /// Locks rows of several tables, in the order of their oids. `take` is given each answer as it comes, with the index of its row.
-pub async fn lock_each_tree_row(
+pub(crate) async fn lock_each_tree_row(
     transaction: &mut Transaction,
     targets: &TargetTree,
     rows: &[(Oid, Bytes)],
@@ -45,7 +45,7 @@ pub async fn lock_each_tree_row(
 }
 
 /// As [`lock_rows`], for any relation: the entries of a global index too.
-pub async fn lock_keys(
+pub(crate) async fn lock_keys(
     transaction: &mut Transaction,
     version: CatalogVersion,
     destination: Destination<'_>,
@@ -58,7 +58,7 @@ pub async fn lock_keys(
 }
 
 /// As [`lock_keys`], and tells which keys SKIP LOCKED has left out.
-pub async fn try_lock_keys(
+pub(crate) async fn try_lock_keys(
     transaction: &mut Transaction,
     version: CatalogVersion,
     destination: Destination<'_>,

@@ -6,13 +6,13 @@ use std::sync::{Arc, OnceLock};
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::{Expr, Volatility};
 use functions::context::{CatalogLookup, SessionSettings};
 use query::row_expression::RowExpression;
 use schema::schema_view::SchemaView;
 
 use crate::session::SessionState;
+use crate::volatility::{is_at_most, is_immutable};
 
 /// An expression over the row `t` and the parameters.
 pub(crate) enum PointExpression {
@@ -71,22 +71,4 @@ impl PointExpression {
             }
         }
     }
-}
-
-/// Whether an expression depends on nothing but its columns and parameters.
-pub(crate) fn is_immutable(expr: &Expr) -> bool {
-    is_at_most(expr, Volatility::Immutable)
-}
-
-fn is_at_most(expr: &Expr, most: Volatility) -> bool {
-    let exceeds = expr.exists(|e| {
-        Ok(match e {
-            Expr::ScalarFunction(call) => call.func.signature().volatility > most,
-            Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_) | Expr::SetComparison(_) | Expr::OuterReferenceColumn(..) => {
-                true
-            }
-            _ => false,
-        })
-    });
-    !exceeds.unwrap_or(true)
 }

@@ -16,7 +16,9 @@ use query::row_expression::RowExpression;
 use schema::partition_routing::PartitionRouter;
 use sql::bound::{Bound, BoundReturning, BoundStatement};
 
-use super::{Planner, PointPlan, equals_column, is_lossless};
+use crate::point::PointPlan;
+use crate::point::key::{equals_column, is_lossless};
+use crate::point::planner::Planner;
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
 use crate::session::SessionState;
@@ -46,7 +48,7 @@ fn named(statement: &BoundStatement) -> Option<(Oid, Option<&Expr>)> {
 }
 
 /// Whether a statement is one on a partitioned table that could be one on a partition.
-pub fn concerns(statement: &BoundStatement) -> bool {
+pub(crate) fn concerns(statement: &BoundStatement) -> bool {
     named(statement).is_some()
 }
 

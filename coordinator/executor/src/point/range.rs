@@ -25,7 +25,9 @@ use schema::schema_view::SchemaView;
 use schema::target_table::TargetTable;
 use sql::bound::{Bound, BoundStatement, SimpleSelect};
 
-use crate::point::{Outputs, Planner, is_lossless};
+use crate::point::key::is_lossless;
+use crate::point::planner::Planner;
+use crate::point::select::Outputs;
 use crate::prepared::Prepared;
 use crate::read::select::read_context;
 use crate::result::{RowsTag, StatementResult};

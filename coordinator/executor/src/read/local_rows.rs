@@ -17,9 +17,10 @@ use query::memory::{Reservation, batch_bytes};
 use sql::bound::WRITTEN_ROWS;
 use sql::given_rows::{fill_in, schema_of};
 
-use crate::read::select::{batch_rows, run_plan};
+use crate::read::select::run_plan;
+use crate::result::Rows;
 use crate::result::buffer::batch_of;
-use crate::result::{ResultStream, Rows};
+use crate::result::stream::{ResultStream, batch_rows};
 use crate::session::SessionState;
 
 const PURPOSE: &str = "the rows of a statement";
@@ -47,7 +48,7 @@ impl<'a> Given<'a> {
     }
 
     /// Adds the rows of a part, as [`crate::result::buffer::RowBuffer`] gives them.
-    pub async fn add_rows(&mut self, name: &str, types: &[SqlType], rows: Rows) -> Result<(), Report> {
+    pub(crate) async fn add_rows(&mut self, name: &str, types: &[SqlType], rows: Rows) -> Result<(), Report> {
         let mut stream = match rows {
             Rows::Values(rows) => return self.add(name, types, &rows),
             Rows::Batches(stream) => stream,
@@ -86,7 +87,7 @@ impl<'a> Given<'a> {
     }
 
     /// The same for a plan over rows that are being written.
-    pub async fn over_written(
+    pub(crate) async fn over_written(
         &self,
         session: &mut SessionState,
         plan: &LogicalPlan,

@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use arrow::record_batch::RecordBatch;
-use common::columns;
 use common::datum::Datum;
-use common::error::{Report, SqlError};
+use common::error::Report;
 use common::ids::CatalogVersion;
 use common::types::SqlType;
 use datafusion::logical_expr::LogicalPlan;
@@ -19,12 +17,13 @@ use sql::given_rows::fill_in;
 use txn::snapshots::Snapshot;
 
 use crate::prepared::Prepared;
-use crate::result::{ResultStream, Rows, RowsTag, StatementResult};
+use crate::result::stream::ResultStream;
+use crate::result::{Rows, RowsTag, StatementResult};
 use crate::routine_calls;
 use crate::session::SessionState;
 
 /// Runs a query; rows come as the client takes them.
-pub async fn execute(
+pub(crate) async fn execute(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     bound: &BoundQuery,
@@ -52,7 +51,7 @@ pub async fn execute(
 }
 
 /// What the plans of one statement share: a snapshot (the block's, or a new one), the catalog state, the settings.
-pub async fn statement_context(session: &SessionState, view: &Arc<SchemaView>) -> Result<Arc<StatementContext>, Report> {
+pub(crate) async fn statement_context(session: &SessionState, view: &Arc<SchemaView>) -> Result<Arc<StatementContext>, Report> {
     let coordinator = &session.coordinator;
     let (snapshot, read) = read_context(session, view.state().version()).await?;
     Ok(Arc::new(StatementContext {
@@ -69,7 +68,7 @@ pub async fn statement_context(session: &SessionState, view: &Arc<SchemaView>) -
 }
 
 /// The snapshot that a statement reads at (the block's, or a new one), and how requests name it.
-pub async fn read_context(session: &SessionState, catalog_version: CatalogVersion) -> Result<(Arc<Snapshot>, Reading), Report> {
+pub(crate) async fn read_context(session: &SessionState, catalog_version: CatalogVersion) -> Result<(Arc<Snapshot>, Reading), Report> {
     let coordinator = &session.coordinator;
     let snapshot = match session.transaction.snapshot() {
         Some(kept) => Arc::clone(kept),
@@ -80,7 +79,7 @@ pub async fn read_context(session: &SessionState, catalog_version: CatalogVersio
 }
 
 /// Optimises and runs a plan in a statement's context.
-pub async fn run_plan(
+pub(crate) async fn run_plan(
     session: &mut SessionState,
     context: &Arc<StatementContext>,
     plan: &LogicalPlan,
@@ -116,31 +115,4 @@ async fn run_optimised(
         Some(calls) => routine_calls::serve(session, batches, calls).await,
         None => Ok(batches),
     }
-}
-
-/// All rows of a stream, as values of these types; an error when they take more than `bytes_max`.
-pub async fn collect_rows(mut stream: ResultStream, types: &[SqlType], bytes_max: usize) -> Result<Vec<Vec<Datum>>, Report> {
-    let mut rows = Vec::new();
-    let mut bytes = 0;
-    while let Some(batch) = stream.next().await {
-        let batch = batch?;
-        bytes += batch.get_array_memory_size();
-        if bytes > bytes_max {
-            return Err(Report::new(common::sqlstate::SqlState::OUT_OF_MEMORY, "out of memory")
-                .with_detail(format!("The rows of the statement take more than {bytes_max} bytes.")));
-        }
-        batch_rows(&batch, types, &mut rows)?;
-    }
-    Ok(rows)
-}
-
-/// Appends a batch's rows as values.
-pub fn batch_rows(batch: &RecordBatch, types: &[SqlType], rows: &mut Vec<Vec<Datum>>) -> Result<(), Report> {
-    rows.reserve(batch.num_rows());
-    for row in 0..batch.num_rows() {
-        common::interrupt::tick();
-        let values = batch.columns().iter().zip(types).map(|(array, ty)| columns::cell(array, row, *ty).map_err(|e| e.report()));
-        rows.push(values.collect::<Result<_, _>>()?);
-    }
-    Ok(())
 }

@@ -12,7 +12,7 @@ use sql::given_rows::schema_of;
 use super::Rows;
 
 /// Collects rows.
-pub struct RowBuffer {
+pub(crate) struct RowBuffer {
     types: Vec<SqlType>,
     /// The newest rows, and their memory.
     rows: Vec<Vec<Datum>>,
@@ -22,12 +22,12 @@ pub struct RowBuffer {
 
 impl RowBuffer {
     /// For rows of these types.
-    pub fn new(types: Vec<SqlType>) -> Self {
+    pub(crate) fn new(types: Vec<SqlType>) -> Self {
         Self { types, rows: Vec::new(), bytes: 0, earlier: None }
     }
 
     /// Adds rows.
-    pub fn extend(&mut self, rows: Vec<Vec<Datum>>) -> Result<(), Report> {
+    pub(crate) fn extend(&mut self, rows: Vec<Vec<Datum>>) -> Result<(), Report> {
         for row in rows {
             self.bytes += row_bytes(&row);
             self.rows.push(row);
@@ -41,7 +41,7 @@ impl RowBuffer {
     }
 
     /// All of them.
-    pub fn finish(self) -> Result<Rows, Report> {
+    pub(crate) fn finish(self) -> Result<Rows, Report> {
         let Some(mut earlier) = self.earlier else { return Ok(Rows::Values(self.rows)) };
         earlier.push(batch_of(&self.types, &self.rows)?)?;
         Ok(Rows::Batches(earlier.into_stream()))
@@ -49,7 +49,7 @@ impl RowBuffer {
 }
 
 /// Rows as one batch, whose columns are named by their positions.
-pub fn batch_of(types: &[SqlType], rows: &[Vec<Datum>]) -> Result<RecordBatch, Report> {
+pub(crate) fn batch_of(types: &[SqlType], rows: &[Vec<Datum>]) -> Result<RecordBatch, Report> {
     let column = |(at, ty): (usize, &SqlType)| array_from(*ty, rows.iter().map(|row| &row[at])).map_err(|e| e.report());
     let columns = types.iter().enumerate().map(column).collect::<Result<_, _>>()?;
     let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));

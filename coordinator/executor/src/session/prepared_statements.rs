@@ -1,4 +1,4 @@
-//! The statements that a session has prepared, by name; the unnamed one of the protocol has an empty name.
+//! The statements that a session has prepared, by name, and the arguments of EXECUTE. The unnamed statement of the protocol has an empty name.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,14 +9,17 @@ use common::sqlstate::SqlState;
 use functions::resolve;
 use parking_lot::Mutex;
 use query::row_expression::RowExpression;
+use schema::names::folded;
 use schema::target_table::check_parameters;
 use sqlparser::ast::{Expr, ObjectName};
 
 use crate::prepared::Prepared;
 use crate::session::SessionState;
-use crate::session::set_statement::name_of;
 
-/// One of them.
+/// Statements that a session may hold prepared.
+pub const PREPARED_MAX: usize = 10_000;
+
+/// One prepared statement.
 #[derive(Clone)]
 pub struct PreparedStatement {
     pub prepared: Arc<Prepared>,
@@ -25,23 +28,27 @@ pub struct PreparedStatement {
     pub from_sql: bool,
 }
 
-/// All of them; `pg_prepared_statements` reads the same while a statement runs.
+/// A session's prepared statements; `pg_prepared_statements` reads the same while a statement runs.
 #[derive(Clone, Default)]
 pub struct PreparedStatements(Arc<Mutex<HashMap<String, PreparedStatement>>>);
 
 impl PreparedStatements {
+    /// The statement with this name.
     pub fn get(&self, name: &str) -> Option<Arc<Prepared>> {
         self.0.lock().get(name).map(|statement| Arc::clone(&statement.prepared))
     }
 
+    /// Whether the name is taken.
     pub fn contains(&self, name: &str) -> bool {
         self.0.lock().contains_key(name)
     }
 
+    /// How many there are.
     pub fn count(&self) -> usize {
         self.0.lock().len()
     }
 
+    /// Adds a statement, or replaces the one with the same name.
     pub fn insert(&self, name: String, statement: PreparedStatement) {
         self.0.lock().insert(name, statement);
     }
@@ -51,6 +58,7 @@ impl PreparedStatements {
         self.0.lock().remove(name).is_some()
     }
 
+    /// Removes all.
     pub fn clear(&self) {
         self.0.lock().clear();
     }
@@ -64,8 +72,9 @@ impl PreparedStatements {
     }
 }
 
+/// The folded name of a prepared statement.
 pub fn prepared_name(name: &ObjectName) -> String {
-    name.0.last().and_then(|p| p.as_ident()).map(name_of).unwrap_or_default()
+    name.0.last().and_then(|p| p.as_ident()).map(folded).unwrap_or_default()
 }
 
 /// What EXECUTE names, and the values of its parameters.
@@ -90,6 +99,3 @@ pub fn prepared_with_values(session: &SessionState, name: &ObjectName, arguments
     check_parameters(&types, &values, || settings)?;
     Ok((prepared, values))
 }
-
-/// Statements that a session may hold prepared.
-pub const PREPARED_MAX: usize = 10_000;

@@ -1,8 +1,10 @@
 //! The names and values in SET, RESET and SHOW.
 
+use schema::names::folded;
 use sqlparser::ast::{Expr, Ident, ObjectName, Set, Value};
 use types::quoting::quote_ident;
 
+/// The name in SET or RESET, in lower case.
 pub fn setting_name(name: &ObjectName) -> String {
     let parts: Vec<String> = name.0.iter().map(|p| p.as_ident().map_or_else(|| p.to_string(), |i| i.value.to_ascii_lowercase())).collect();
     parts.join(".")
@@ -19,7 +21,7 @@ pub fn assigned_text(name: &str, values: &[Expr]) -> Option<String> {
     // A text is one name of the list, whatever is in it.
     let is_list = name == "search_path";
     let text = |value: &Expr| match value {
-        Expr::Identifier(ident) if is_list => quote_ident(&name_of(ident)),
+        Expr::Identifier(ident) if is_list => quote_ident(&folded(ident)),
         Expr::Value(_) if is_list => quote_ident(&value_text(value)),
         _ => value_text(value),
     };
@@ -45,17 +47,19 @@ pub fn assigned(set: &Set) -> Option<(String, Option<String>)> {
     }
 }
 
+/// One value of SET as text, without its quotes.
 pub fn value_text(value: &Expr) -> String {
     match value {
         Expr::Value(value) => match &value.value {
             Value::SingleQuotedString(text) | Value::EscapedStringLiteral(text) => text.clone(),
             other => other.to_string(),
         },
-        Expr::Identifier(ident) => name_of(ident),
+        Expr::Identifier(ident) => folded(ident),
         other => other.to_string(),
     }
 }
 
+/// The setting that the words after SHOW name.
 pub fn shown_name(variable: &[Ident]) -> String {
     let words: Vec<String> = variable.iter().map(|i| i.value.to_ascii_lowercase()).collect();
     match words.join(" ").as_str() {
@@ -64,8 +68,4 @@ pub fn shown_name(variable: &[Ident]) -> String {
         "session authorization" => "session_authorization".into(),
         _ => words.join("."),
     }
-}
-
-pub fn name_of(ident: &Ident) -> String {
-    if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_ascii_lowercase() }
 }

@@ -7,8 +7,9 @@ use common::ids::{CatalogVersion, Timestamp};
 use common::sqlstate::SqlState;
 use rpc::worker_api::{LockWait, ReadAt, Reading, WaitLimit};
 use schema::isolation::Modes;
-use schema::write_set::WriteSet;
+use schema::write_set::{Refusal, WriteSet};
 use sql::parse::ParsedStatement;
+use txn::commit_phase;
 use txn::pending_notifications::Work;
 use txn::schema_changes::SchemaChanges;
 use txn::transaction::{Committed, commit_statement};
@@ -67,7 +68,7 @@ impl SessionState {
         let changes = changes.map(|changes| (changes.settled(&self.sequences), changes));
         let transaction = self.transaction.take();
         let (coordinator, pid, database) = (Arc::clone(&self.coordinator), self.connected.pid, self.connected.database_oid());
-        txn::commit_phase::begin();
+        commit_phase::begin();
         // Once begun it is brought to its end, whether or not the client is still there.
         let committing = common::tasks::spawn("commit_with", async move {
             let committed = match changes {
@@ -83,12 +84,12 @@ impl SessionState {
     }
 
     /// A savepoint: schema changes from here on can be undone alone.
-    pub fn mark_schema(&mut self) {
+    pub(crate) fn mark_schema(&mut self) {
         self.schema_marks.push(self.schema_changes.as_ref().map_or(0, |changes| changes.len()));
     }
 
     /// Undoes the schema changes that came after a savepoint, which stays.
-    pub async fn roll_back_schema_to(&mut self, place: usize) -> Result<(), Report> {
+    pub(crate) async fn roll_back_schema_to(&mut self, place: usize) -> Result<(), Report> {
         self.schema_marks.truncate(place + 1);
         match (&self.schema_changes, self.schema_marks.last()) {
             (Some(changes), Some(length)) => Box::pin(changes.back_to(*length)).await,
@@ -218,12 +219,7 @@ impl SessionState {
     }
 
     /// Writes a statement's rows.
-    pub async fn write(
-        &mut self,
-        version: CatalogVersion,
-        writes: &mut WriteSet,
-        wait: LockWait,
-    ) -> Result<Option<schema::write_set::Refusal>, Report> {
+    pub async fn write(&mut self, version: CatalogVersion, writes: &mut WriteSet, wait: LockWait) -> Result<Option<Refusal>, Report> {
         let coordinator = Arc::clone(&self.coordinator);
         let mut events = writes.take_events();
         if !self.statement.ignores_row_events {

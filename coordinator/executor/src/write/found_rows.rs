@@ -21,13 +21,13 @@ use schema::target_tree::TargetTree;
 use txn::transaction::Transaction;
 
 use crate::locks::lock_rows::lock_each_tree_row;
-use crate::read::select::batch_rows;
+use crate::result::stream::batch_rows;
 
 /// What stays in memory of each row beside its key: its table, the handle of the key, its version, and where its old values are.
 const ROW_BYTES: usize = 96;
 
 /// Rows that a plan has found.
-pub struct FoundRows {
+pub(crate) struct FoundRows {
     /// The table and the key of each.
     identities: Vec<(Oid, Bytes)>,
     versions: Vec<Timestamp>,
@@ -37,7 +37,7 @@ pub struct FoundRows {
 }
 
 /// A row that was locked is not the one that the plan saw.
-pub struct Stale {
+pub(crate) struct Stale {
     pub is_deleted: bool,
 }
 
@@ -58,26 +58,26 @@ fn identity(batch: &RecordBatch, row: usize) -> Result<Option<(Oid, Bytes, Times
 }
 
 /// These columns of the rows that `keep` names.
-pub fn selected(batch: &RecordBatch, keep: Vec<bool>, columns: Range<usize>) -> Result<RecordBatch, Report> {
+pub(crate) fn selected(batch: &RecordBatch, keep: Vec<bool>, columns: Range<usize>) -> Result<RecordBatch, Report> {
     let kept = batch.project(&columns.collect::<Vec<_>>()).and_then(|batch| filter_record_batch(&batch, &BooleanArray::from(keep)));
     kept.map_err(|error| query::errors::report(&error.into()))
 }
 
 impl FoundRows {
     /// None yet. Each will come with values of these types.
-    pub fn new(types: Vec<SqlType>) -> Self {
+    pub(crate) fn new(types: Vec<SqlType>) -> Self {
         let memory = Reservation::new("the keys of the rows to change");
         Self { identities: Vec::new(), versions: Vec::new(), values: Spool::default(), types, memory }
     }
 
     /// Whether there are none.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.identities.is_empty()
     }
 
     /// Adds the rows of a batch that have an identity and that `wanted` (given the row's index, table and key) says yes to. Their values are the
     /// columns from `values_at` on.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         batch: &RecordBatch,
         values_at: usize,
@@ -102,7 +102,7 @@ impl FoundRows {
     }
 
     /// Locks all of them. The locks stay when one is stale.
-    pub async fn lock(
+    pub(crate) async fn lock(
         self,
         transaction: &mut Transaction,
         targets: &TargetTree,
@@ -144,7 +144,7 @@ enum OldRow {
 }
 
 /// Rows that are locked, and are as the plan saw them.
-pub struct LockedRows {
+pub(crate) struct LockedRows {
     identities: IntoIter<(Oid, Bytes)>,
     old: IntoIter<OldRow>,
     file: SpillFile,
@@ -153,7 +153,7 @@ pub struct LockedRows {
 }
 
 /// One of them.
-pub struct RowToChange {
+pub(crate) struct RowToChange {
     /// The table that it is in.
     pub table: Oid,
     pub key: Bytes,
@@ -165,7 +165,7 @@ pub struct RowToChange {
 
 impl LockedRows {
     /// The next row, in the plan's order.
-    pub fn next_row(&mut self) -> Result<Option<RowToChange>, Report> {
+    pub(crate) fn next_row(&mut self) -> Result<Option<RowToChange>, Report> {
         common::interrupt::tick();
         let Some(((table, key), old)) = self.identities.next().zip(self.old.next()) else { return Ok(None) };
         let old = match old {
@@ -177,7 +177,7 @@ impl LockedRows {
 }
 
 /// The rows of a spool, as values.
-pub struct SpooledRows {
+pub(crate) struct SpooledRows {
     batches: Spool,
     types: Vec<SqlType>,
     read: IntoIter<Vec<Datum>>,
@@ -185,12 +185,12 @@ pub struct SpooledRows {
 
 impl SpooledRows {
     /// Of batches with columns of these types.
-    pub fn new(batches: Spool, types: Vec<SqlType>) -> Self {
+    pub(crate) fn new(batches: Spool, types: Vec<SqlType>) -> Self {
         Self { batches, types, read: IntoIter::default() }
     }
 
     /// The next row.
-    pub fn next_row(&mut self) -> Result<Option<Vec<Datum>>, Report> {
+    pub(crate) fn next_row(&mut self) -> Result<Option<Vec<Datum>>, Report> {
         loop {
             if let Some(row) = self.read.next() {
                 return Ok(Some(row));

@@ -18,7 +18,8 @@ use txn::transaction::{Committed, Transaction, WriteInFlight, commit_statement};
 use crate::constraints::foreign_keys;
 use crate::prepared::Prepared;
 use crate::read::local_rows::Given;
-use crate::read::select::{batch_rows, run_plan, statement_context};
+use crate::read::select::{run_plan, statement_context};
+use crate::result::stream::batch_rows;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::SessionState;
 use crate::triggers::insert_row;
@@ -26,17 +27,17 @@ use crate::write::on_conflict::{self, Proposed};
 use crate::write::returning::{Outcome, Returned, Returning};
 
 /// Writes that are kept before they flow to their owners.
-pub const WRITE_SET_BYTES_MAX: usize = 8 << 20;
+pub(crate) const WRITE_SET_BYTES_MAX: usize = 8 << 20;
 /// Row ids are taken from the oracle this many at a time.
 const ROW_IDS_AT_ONCE: u32 = 4_096;
 
 /// Numbers for the rows of tables without a primary key.
 #[derive(Default)]
-pub struct RowIds(std::ops::Range<u64>);
+pub(crate) struct RowIds(std::ops::Range<u64>);
 
 impl RowIds {
     /// The stored form and key of a visible row, with its row id where the table has one.
-    pub async fn stored(
+    pub(crate) async fn stored(
         &mut self,
         session: &SessionState,
         target: &TargetTable,
@@ -64,7 +65,7 @@ impl RowIds {
 }
 
 /// A row that was added.
-pub struct Added {
+pub(crate) struct Added {
     /// The table that it is in: the one named, or a partition of it.
     pub table: Oid,
     /// The columns of the named table.
@@ -73,13 +74,13 @@ pub struct Added {
 
 impl Added {
     /// What RETURNING is given beside the row ([`sql::bound::BoundReturning`]).
-    pub fn given(&self, targets: &TargetTree) -> Vec<Datum> {
+    pub(crate) fn given(&self, targets: &TargetTree) -> Vec<Datum> {
         if targets.is_divided() { vec![Datum::Oid(self.table.0)] } else { Vec::new() }
     }
 }
 
 /// Adds a new row, with the columns of the named table, to where it belongs; `None`: a trigger has left it out.
-pub async fn add_row(
+pub(crate) async fn add_row(
     session: &mut SessionState,
     targets: &TargetTree,
     row_ids: &mut RowIds,
@@ -99,7 +100,7 @@ pub async fn add_row(
 }
 
 /// The writing half of a statement that adds rows: INSERT and COPY.
-pub struct RowWriter {
+pub(crate) struct RowWriter {
     targets: Arc<TargetTree>,
     writes: WriteSet,
     /// The statement's own transaction, once it has needed one outside a block.
@@ -113,12 +114,12 @@ pub struct RowWriter {
 
 impl RowWriter {
     /// A writer to a table.
-    pub fn new(targets: Arc<TargetTree>) -> Self {
+    pub(crate) fn new(targets: Arc<TargetTree>) -> Self {
         Self { targets, writes: WriteSet::default(), own: None, in_flight: None, row_ids: RowIds::default(), count: 0 }
     }
 
     /// Adds a visible row ([`add_row`]); sends what has come together when it is much.
-    pub async fn add(&mut self, session: &mut SessionState, visible: Vec<Datum>) -> Result<Option<Added>, Report> {
+    pub(crate) async fn add(&mut self, session: &mut SessionState, visible: Vec<Datum>) -> Result<Option<Added>, Report> {
         let added = add_row(session, &self.targets, &mut self.row_ids, visible, &mut self.writes).await?;
         self.count += u64::from(added.is_some());
         if self.writes.bytes() >= WRITE_SET_BYTES_MAX {
@@ -159,7 +160,7 @@ impl RowWriter {
     }
 
     /// Commits (outside a block) what was added.
-    pub async fn finish(mut self, session: &mut SessionState) -> Result<u64, Report> {
+    pub(crate) async fn finish(mut self, session: &mut SessionState) -> Result<u64, Report> {
         let (version, wait) = (self.targets.version(), session.lock_wait());
         if session.transaction.is_open() {
             self.send(session).await?;
@@ -180,7 +181,7 @@ impl RowWriter {
 }
 
 /// Runs an INSERT.
-pub async fn execute(
+pub(crate) async fn execute(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     bound: &BoundInsert,
@@ -219,7 +220,7 @@ pub async fn execute(
 }
 
 /// Writes provisionally, in the statement's own transaction or else the block's; a large set goes in pieces.
-pub async fn send(
+pub(crate) async fn send(
     session: &mut SessionState,
     mut own: Option<&mut Transaction>,
     version: CatalogVersion,
@@ -241,7 +242,7 @@ pub async fn send(
 }
 
 /// The result of a change: its tag, or the rows of RETURNING under that tag.
-pub fn finished(tag: String, prepared: &Prepared, has_returning: bool, rows: Rows) -> StatementResult {
+pub(crate) fn finished(tag: String, prepared: &Prepared, has_returning: bool, rows: Rows) -> StatementResult {
     if has_returning {
         StatementResult::Rows { columns: Arc::clone(prepared.columns()), rows, tag: RowsTag::Fixed(tag) }
     } else {

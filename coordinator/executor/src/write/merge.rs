@@ -22,7 +22,7 @@ use crate::write::found_rows::{FoundRows, RowToChange, SpooledRows, selected};
 use crate::write::update_delete::write_changed;
 
 /// What there is to do.
-pub struct Merge {
+pub(crate) struct Merge {
     /// The rows to update or delete, each with its action and then its new visible columns.
     pub matched: FoundRows,
     /// The rows to insert.
@@ -31,7 +31,7 @@ pub struct Merge {
 
 impl Merge {
     /// Runs the plan. `touch` is called with each row of the target that is to be changed.
-    pub async fn find(
+    pub(crate) async fn find(
         session: &mut SessionState,
         given: &Given<'_>,
         visible: Vec<SqlType>,
@@ -58,7 +58,7 @@ impl Merge {
     }
 
     /// Adds the change of a locked row; `false`: a trigger has left it as it is.
-    pub async fn add(
+    pub(crate) async fn add(
         session: &mut SessionState,
         targets: &TargetTree,
         mut row: RowToChange,

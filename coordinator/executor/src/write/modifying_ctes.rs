@@ -22,7 +22,6 @@ use futures::StreamExt;
 use query::memory::Spool;
 use rpc::worker_api::LockMode;
 use schema::isolation::concurrent_change;
-use schema::target_table::TargetTable;
 use schema::target_tree::TargetTree;
 use schema::write_set::{Refusal, WriteSet};
 use sql::bound::{BoundInsert, BoundMerge, BoundPart, BoundQuery, BoundReturning, BoundStatement, OnConflict, ViewCheck};
@@ -30,8 +29,9 @@ use txn::transaction::{Committed, Transaction};
 
 use crate::prepared::Prepared;
 use crate::read::local_rows::Given;
-use crate::read::select::{batch_rows, statement_context};
+use crate::read::select::statement_context;
 use crate::result::buffer::RowBuffer;
+use crate::result::stream::batch_rows;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::SessionState;
 use crate::write::found_rows::{FoundRows, LockedRows, SpooledRows, Stale};
@@ -46,7 +46,7 @@ use crate::write::update_delete::Change;
 const ATTEMPTS_MAX: u32 = 100;
 
 /// One attempt at the statement.
-pub struct Attempt<'a> {
+pub(crate) struct Attempt<'a> {
     prepared: &'a Arc<Prepared>,
     pub given: Given<'a>,
     /// What the parts will write, in their order.
@@ -60,7 +60,7 @@ pub struct Attempt<'a> {
 }
 
 /// Runs a statement of several parts.
-pub async fn execute(
+pub(crate) async fn execute(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     parts: &[BoundPart],
@@ -244,7 +244,7 @@ impl Attempt<'_> {
 
     async fn insert(&mut self, session: &mut SessionState, own: &mut Option<Transaction>, insert: &BoundInsert) -> Result<Outcome, Report> {
         let targets = self.targets(session, insert.target, &insert.view_checks)?;
-        let types = visible_types(targets.root());
+        let types = targets.root().visible_types();
         let returning = self.returning(session, insert.returning.as_ref(), &types)?;
         let mut writes = WriteSet::default();
         let outcome = if let Some(on_conflict) = &insert.on_conflict {
@@ -311,7 +311,7 @@ impl Attempt<'_> {
         for (table, rows) in by_table {
             let member = targets.member(table)?;
             let on_conflict = &member.conflict(targets.root(), on_conflict)?;
-            let (target, types) = (Arc::clone(&member.target), visible_types(&member.target));
+            let (target, types) = (Arc::clone(&member.target), member.target.visible_types());
             let rows = rows.into_iter().map(|row| member.placed(row)).collect();
             let is_routed = table != targets.root().table.oid;
             let proposed = Proposed { target, on_conflict, types: &types, given: &self.given, settings: &settings, is_routed };
@@ -334,7 +334,7 @@ impl Attempt<'_> {
             false => Err(Report::new(SqlState::CARDINALITY_VIOLATION, "MERGE command cannot affect row a second time")
                 .with_hint("Ensure that not more than one source row matches any one target row.")),
         };
-        let Merge { matched, mut new } = Merge::find(session, &self.given, visible_types(targets.root()), &bound.source, touch).await?;
+        let Merge { matched, mut new } = Merge::find(session, &self.given, targets.root().visible_types(), &bound.source, touch).await?;
         let (mut writes, mut row_ids, mut count) = (WriteSet::default(), RowIds::default(), 0);
         if !matched.is_empty() {
             let mut locked = match lock(session, own, &targets, matched, LockMode::ForUpdate).await? {
@@ -361,11 +361,6 @@ impl Attempt<'_> {
     fn returning(&self, session: &SessionState, bound: Option<&BoundReturning>, types: &[SqlType]) -> Result<Option<Returning>, Report> {
         bound.map(|r| Returning::compile_here(r, types, self.given.parameter_types, session, &self.prepared.view)).transpose()
     }
-}
-
-/// Types of a table's visible columns.
-pub fn visible_types(target: &TargetTable) -> Vec<SqlType> {
-    target.visible.iter().map(|&at| target.row_types[at]).collect()
 }
 
 async fn lock(

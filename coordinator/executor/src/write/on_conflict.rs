@@ -28,8 +28,7 @@ use txn::transaction::{Committed, Transaction};
 use crate::constraints::unique_keys::{UniqueKey, refuse_deferrable};
 use crate::locks::lock_rows::lock_rows;
 use crate::read::local_rows::Given;
-use crate::read::select::batch_rows;
-use crate::result::ResultStream;
+use crate::result::stream::{ResultStream, batch_rows};
 use crate::session::SessionState;
 use crate::triggers::{insert_row, update_row};
 use crate::write::insert::{RowIds, WRITE_SET_BYTES_MAX, send};
@@ -44,14 +43,14 @@ const TOUCHED_ROW_BYTES: usize = 64;
 
 /// The rows that a statement has written, by table and key: it changes none of them again.
 #[derive(Default)]
-pub struct Touched {
+pub(crate) struct Touched {
     rows: HashSet<(Oid, Bytes)>,
     memory: Option<Reservation>,
 }
 
 impl Touched {
     /// Notes a row; `false`: it was noted before.
-    pub fn insert(&mut self, row: (Oid, Bytes)) -> Result<bool, Report> {
+    pub(crate) fn insert(&mut self, row: (Oid, Bytes)) -> Result<bool, Report> {
         self.memory.get_or_insert_with(|| Reservation::new("the keys of the changed rows")).grow(TOUCHED_ROW_BYTES + row.1.len())?;
         Ok(self.rows.insert(row))
     }
@@ -61,18 +60,18 @@ impl Touched {
     }
 
     /// The rows so far, for [`Self::restore`].
-    pub fn save(&self) -> HashSet<(Oid, Bytes)> {
+    pub(crate) fn save(&self) -> HashSet<(Oid, Bytes)> {
         self.rows.clone()
     }
 
     /// Forgets the rows that were noted since.
-    pub fn restore(&mut self, saved: &HashSet<(Oid, Bytes)>) {
+    pub(crate) fn restore(&mut self, saved: &HashSet<(Oid, Bytes)>) {
         self.rows.clone_from(saved);
     }
 }
 
 /// What is proposed.
-pub struct Proposed<'a> {
+pub(crate) struct Proposed<'a> {
     pub target: Arc<TargetTable>,
     pub on_conflict: &'a OnConflict,
     /// Types of the visible columns.
@@ -91,7 +90,7 @@ struct Update {
 }
 
 /// Inserts the visible rows of a plan; `returned` is given those that were inserted or updated, as they are now.
-pub async fn insert(
+pub(crate) async fn insert(
     session: &mut SessionState,
     proposed: &Proposed<'_>,
     mut source: ResultStream,
@@ -186,7 +185,7 @@ impl Proposed<'_> {
     }
 
     /// Locks what the rows collide with, and adds what is to be written to `writes`.
-    pub async fn add(
+    pub(crate) async fn add(
         &self,
         session: &mut SessionState,
         mut own: Option<&mut Transaction>,

@@ -13,14 +13,14 @@ use query::row_expression::RowExpression;
 use schema::schema_view::SchemaView;
 use sql::bound::BoundReturning;
 
-use crate::point::expression::is_immutable;
 use crate::read::local_rows::Given;
 use crate::result::Rows;
 use crate::result::buffer::RowBuffer;
 use crate::session::SessionState;
+use crate::volatility::is_immutable;
 
 /// A RETURNING list, ready to run.
-pub struct Returning {
+pub(crate) struct Returning {
     how: How,
     /// Types of the visible columns, and then of those of FROM or USING.
     inputs: Vec<SqlType>,
@@ -36,7 +36,7 @@ enum How {
 
 impl Returning {
     /// Compiles it for one execution, in which it may ask the catalog: `currval('s')`, `tableoid::regclass::text`.
-    pub fn compile_here(
+    pub(crate) fn compile_here(
         bound: &BoundReturning,
         visible: &[SqlType],
         parameters: &[SqlType],
@@ -49,7 +49,7 @@ impl Returning {
     }
 
     /// Compiles it over visible columns `t.<i>` and, for UPDATE … FROM and DELETE … USING, `from.<i>`.
-    pub fn compile(
+    pub(crate) fn compile(
         bound: &BoundReturning,
         visible: &[SqlType],
         parameters: &[SqlType],
@@ -71,7 +71,7 @@ impl Returning {
     }
 
     /// The output row of a written row and the columns of FROM or USING beside it; where the list is a plan, the row that this reads.
-    pub fn row(&self, visible: &[Datum], from: &[Datum], parameters: &[Datum]) -> Result<Vec<Datum>, Report> {
+    pub(crate) fn row(&self, visible: &[Datum], from: &[Datum], parameters: &[Datum]) -> Result<Vec<Datum>, Report> {
         match &self.how {
             How::Rows(expressions) => expressions.iter().map(|e| e.evaluate(&[visible, from], parameters)).collect(),
             How::Plan(_) => Ok(visible.iter().chain(from).cloned().collect()),
@@ -80,7 +80,7 @@ impl Returning {
 }
 
 /// The rows that a statement has written so far: their number, and what RETURNING makes of them.
-pub struct Returned<'a> {
+pub(crate) struct Returned<'a> {
     returning: Option<&'a Returning>,
     given: &'a Given<'a>,
     count: usize,
@@ -91,20 +91,20 @@ pub struct Returned<'a> {
 }
 
 /// What a statement, or a part of one, gives.
-pub struct Outcome {
+pub(crate) struct Outcome {
     pub count: usize,
     pub rows: Rows,
 }
 
 impl<'a> Returned<'a> {
     /// Of a statement with or without RETURNING.
-    pub fn new(returning: Option<&'a Returning>, given: &'a Given<'a>) -> Self {
+    pub(crate) fn new(returning: Option<&'a Returning>, given: &'a Given<'a>) -> Self {
         let output = RowBuffer::new(returning.map(|returning| returning.outputs.clone()).unwrap_or_default());
         Self { returning, given, count: 0, pending: Vec::new(), pending_bytes: 0, output }
     }
 
     /// Counts a written row, with the columns of FROM or USING beside it.
-    pub async fn add(&mut self, session: &mut SessionState, visible: &[Datum], from: &[Datum]) -> Result<(), Report> {
+    pub(crate) async fn add(&mut self, session: &mut SessionState, visible: &[Datum], from: &[Datum]) -> Result<(), Report> {
         self.count += 1;
         let Some(returning) = self.returning else { return Ok(()) };
         let row = returning.row(visible, from, self.given.parameters)?;
@@ -128,7 +128,7 @@ impl<'a> Returned<'a> {
     }
 
     /// All rows.
-    pub async fn finish(mut self, session: &mut SessionState) -> Result<Outcome, Report> {
+    pub(crate) async fn finish(mut self, session: &mut SessionState) -> Result<Outcome, Report> {
         if !self.pending.is_empty() {
             self.flush(session).await?;
         }

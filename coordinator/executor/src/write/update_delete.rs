@@ -3,7 +3,7 @@
 //! The plan finds the rows at a snapshot: key, version, old and (for UPDATE) new columns. Then all keys are locked; the owners answer the newest rows. When
 //! every row still has the version that the plan saw, the changes are written and committed. When one does not, the locks are kept and the
 //! plan runs again at a new snapshot: rows already locked cannot change any more, so this ends, and the statement as a whole sees one
-//! snapshot. The number of rows is limited by the memory that their keys take ([`found_rows`]).
+//! snapshot. The number of rows is limited by the memory that their keys take ([`super::found_rows`]).
 
 use std::sync::Arc;
 
@@ -32,14 +32,13 @@ use crate::session::SessionState;
 use crate::triggers::{delete_row, update_row};
 use crate::write::found_rows::{FoundRows, RowToChange};
 use crate::write::insert::{Added, RowIds, WRITE_SET_BYTES_MAX, add_row, finished, send};
-use crate::write::modifying_ctes::visible_types;
 use crate::write::returning::{Outcome, Returned, Returning};
 
 /// How often a statement follows rows that others change before it gives up.
 const ATTEMPTS_MAX: u32 = 100;
 
 /// An UPDATE or DELETE of one table, and of those that inherit from it.
-pub struct Change<'a> {
+pub(crate) struct Change<'a> {
     pub targets: Arc<TargetTree>,
     source: &'a LogicalPlan,
     is_update: bool,
@@ -51,7 +50,7 @@ pub struct Change<'a> {
 }
 
 /// Runs an UPDATE.
-pub async fn update(
+pub(crate) async fn update(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     bound: &BoundUpdate,
@@ -63,7 +62,7 @@ pub async fn update(
 }
 
 /// Runs a DELETE.
-pub async fn delete(
+pub(crate) async fn delete(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     bound: &BoundDelete,
@@ -75,7 +74,7 @@ pub async fn delete(
 
 impl<'a> Change<'a> {
     /// What it takes to carry it out.
-    pub fn new(
+    pub(crate) fn new(
         session: &SessionState,
         prepared: &Prepared,
         target: Oid,
@@ -86,7 +85,7 @@ impl<'a> Change<'a> {
     ) -> Result<Self, Report> {
         let settings = session.expression_settings();
         let targets = prepared.view.target_tree(target, checks, &settings)?;
-        let visible = visible_types(targets.root());
+        let visible = targets.root().visible_types();
         let from = returning.map(|r| r.from_types.clone()).unwrap_or_default();
         let returning =
             returning.map(|r| Returning::compile_here(r, &visible, &prepared.bound.parameters, session, &prepared.view)).transpose()?;
@@ -147,7 +146,7 @@ impl<'a> Change<'a> {
     /// The rows that it changes, of those that `wanted` says yes to, and how they are locked: others may go on to reference rows that keep their keys.
     ///
     /// Each comes with its new visible columns, if it is updated, and then the columns of FROM or USING items that RETURNING names.
-    pub async fn find(
+    pub(crate) async fn find(
         &self,
         session: &mut SessionState,
         given: &Given<'_>,
@@ -180,7 +179,7 @@ impl<'a> Change<'a> {
     }
 
     /// Adds the change of one locked row, unless a trigger leaves it as it is.
-    pub async fn add(
+    pub(crate) async fn add(
         &self,
         session: &mut SessionState,
         row: RowToChange,
@@ -236,7 +235,7 @@ impl<'a> Change<'a> {
 }
 
 /// Writes new values of the named table's columns to a row, which moves when another partition is for them now; `None`: a trigger has left it as it is.
-pub async fn write_changed(
+pub(crate) async fn write_changed(
     session: &mut SessionState,
     targets: &TargetTree,
     member: &Member,
@@ -258,7 +257,7 @@ pub async fn write_changed(
 }
 
 /// Checks and adds new visible values of a row.
-pub fn add_new_row(
+pub(crate) fn add_new_row(
     target: &TargetTable,
     session: &SessionState,
     key: Bytes,

@@ -6,7 +6,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use schema::built_in::{definitions, lookup, objects, pg_type};
+use schema::built_in::{self, definitions, lookup, objects, pg_type};
 use schema::names;
 use types::object_names::ObjectNames;
 use types::quoting::quote_ident;
@@ -126,7 +126,7 @@ fn identity(system: &SystemContext, class: &str, oid: Oid, number: i32) -> Optio
             };
             Some(Identity::named("language", name))
         }
-        "pg_cast" => schema::built_in::functions::cast_types(oid).map(|(from, to)| {
+        "pg_cast" => built_in::functions::cast_types(oid).map(|(from, to)| {
             let name = |ty: u32| qualified_type(system, Oid(ty));
             Identity::bare("cast", format!("({} AS {})", name(from), name(to)))
         }),
@@ -211,7 +211,7 @@ fn routine(system: &SystemContext, oid: Oid) -> Option<Identity> {
             (kind, schema, shown(schema, &routine.name, routine.inputs().map(|argument| ty(&argument.ty)).collect()))
         }
         None => {
-            let (name, types) = schema::built_in::functions::signature(oid)?;
+            let (name, types) = built_in::functions::signature(oid)?;
             let kind = if functions::resolve::is_aggregate(name) { "aggregate" } else { "function" };
             (kind, "pg_catalog", shown("pg_catalog", name, types.iter().map(|ty| qualified_type(system, Oid(*ty))).collect()))
         }

@@ -92,13 +92,18 @@ fn other(system: &SystemContext, kind: &str, object: &Datum) -> Result<Option<(O
         }
         ("type", _) => {
             let oid = Oid(oid_of(object));
-            by_oid(ObjectClass::Type, rows::types::is_known("type", oid.0).is_some() || state.user_types().by_either_oid(oid).is_some())
+            by_oid(
+                ObjectClass::Type,
+                rows::pg_catalog::types::is_known("type", oid.0).is_some() || state.user_types().by_either_oid(oid).is_some(),
+            )
         }
-        ("tablespace", Datum::Text(name)) if name == "pg_default" => Ok(Some((ObjectClass::Tablespace, rows::roles::PG_DEFAULT))),
+        ("tablespace", Datum::Text(name)) if name == "pg_default" => {
+            Ok(Some((ObjectClass::Tablespace, rows::pg_catalog::roles::PG_DEFAULT)))
+        }
         ("tablespace", Datum::Text(_)) => found(ObjectClass::Tablespace, None, "tablespace", missing),
         ("language" | "tablespace", _) => {
             let class = if kind == "language" { ObjectClass::Language } else { ObjectClass::Tablespace };
-            by_oid(class, rows::types::is_known(kind, oid_of(object)).is_some())
+            by_oid(class, rows::pg_catalog::types::is_known(kind, oid_of(object)).is_some())
         }
         ("server", _) => found(ObjectClass::Server, None, "server", missing),
         _ => found(ObjectClass::ForeignDataWrapper, None, "foreign-data wrapper", missing),

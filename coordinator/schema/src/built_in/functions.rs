@@ -27,8 +27,10 @@ pub struct Function {
     pub arguments: Vec<u32>,
 }
 
+/// Why parsing a built-in list cannot fail.
 pub const WELL_FORMED: &str = "the lists are a part of the program, and a test reads them";
 
+/// The functions of `pg_proc.txt` that exist here.
 pub static FUNCTIONS: LazyLock<Vec<Function>> = LazyLock::new(|| {
     let of_types: Vec<u32> = pg_type::all().iter().flat_map(|ty| ty.functions).collect();
     let exists = |f: &Function| {
@@ -50,10 +52,12 @@ static AGGREGATE_STEPS: LazyLock<Vec<Function>> = LazyLock::new(|| {
 
 static BY_OID: LazyLock<HashMap<Oid, usize>> = LazyLock::new(|| FUNCTIONS.iter().enumerate().map(|(at, f)| (f.oid, at)).collect());
 
+/// The words of each line of a list, without its comment lines.
 pub fn lines(list: &'static str) -> impl Iterator<Item = Vec<&'static str>> {
     list.lines().filter(|line| !line.starts_with('#')).map(|line| line.split(' ').collect())
 }
 
+/// A number in a built-in list.
 pub fn number(word: &str) -> u32 {
     word.parse().expect(WELL_FORMED)
 }
@@ -73,6 +77,7 @@ fn read(words: Vec<&'static str>) -> Function {
     }
 }
 
+/// The function with this oid.
 pub fn function(oid: Oid) -> Option<&'static Function> {
     BY_OID.get(&oid).map(|at| &FUNCTIONS[*at])
 }
@@ -171,6 +176,7 @@ pub fn type_name(oid: Oid) -> String {
     }
 }
 
+/// The operators of `pg_operator.txt` that exist here, each as the words of its line.
 pub static OPERATORS: LazyLock<Vec<Vec<&'static str>>> =
     LazyLock::new(|| lines(include_str!("pg_operator.txt")).filter(|words| operator_exists(words[1])).collect());
 
@@ -216,6 +222,9 @@ pub fn equality(left: SqlType, right: SqlType) -> Option<Oid> {
     let found = OPERATORS.iter().find(|words| words[1] == "=" && number(words[5]) == left && number(words[6]) == right);
     found.map(|words| Oid(number(words[0])))
 }
+
+/// The list of casts.
+pub const CASTS: &str = include_str!("pg_cast.txt");
 
 /// The types of a cast of the server's own.
 pub fn cast_types(oid: Oid) -> Option<(u32, u32)> {
@@ -264,6 +273,3 @@ pub fn estimator(name: &str) -> Option<Oid> {
 pub(crate) fn estimator_name(oid: Oid) -> Option<&'static str> {
     ESTIMATORS.iter().find(|(known, _)| *known == oid.0).map(|(_, name)| *name)
 }
-
-/// The list of casts.
-pub const CASTS: &str = include_str!("pg_cast.txt");

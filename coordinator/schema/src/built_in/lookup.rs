@@ -72,9 +72,10 @@ pub fn described(state: &CatalogState, oid: Oid) -> String {
 /// PostgreSQL's oid of the language `internal`, in which all functions are written.
 pub const INTERNAL_LANGUAGE: Oid = Oid(12);
 
-/// The languages of users' functions.
+/// The oid of the language `sql`.
 pub const SQL_LANGUAGE: Oid = Oid(14);
 
+/// The oid of the language `plpgsql`.
 pub const PLPGSQL_LANGUAGE: Oid = Oid(13_563);
 
 /// Oid, name, whether it is procedural, whether it is trusted.
@@ -85,7 +86,7 @@ pub const LANGUAGES: [(Oid, &str, bool, bool); 4] = [
     (PLPGSQL_LANGUAGE, "plpgsql", true, true),
 ];
 
-/// The extension that is there from the beginning, as in PostgreSQL.
+/// The extension that every database has from the start, as in PostgreSQL.
 pub const OWN: &str = "plpgsql";
 
 /// Name, version and comment of the extensions that are accepted.

@@ -13,6 +13,7 @@ use common::types::{Scalar, SqlType};
 use common::user_types::UserType;
 
 use super::definitions::{self, SystemRelation};
+use crate::storage_parameters::shown;
 
 /// An index, or a table's own key.
 #[derive(Clone)]
@@ -50,7 +51,7 @@ impl ListedIndex<'_> {
 
     /// Its storage parameters.
     pub fn parameters(&self, state: &CatalogState) -> Vec<(String, String)> {
-        self.index.map(|index| crate::storage_parameters::shown::of_index(state, self.table, index)).unwrap_or_default()
+        self.index.map(|index| shown::of_index(state, self.table, index)).unwrap_or_default()
     }
 
     /// Whether NULLs are equal in it.
@@ -93,6 +94,7 @@ impl Listed<'_> {
         }
     }
 
+    /// Whether it is a view, user-defined or built-in.
     pub fn is_view(&self) -> bool {
         match self {
             Self::View(_) => true,
@@ -101,6 +103,7 @@ impl Listed<'_> {
         }
     }
 
+    /// Its oid in `pg_class`.
     pub fn oid(&self) -> Oid {
         match self {
             Self::Table(table) => table.oid,
@@ -112,6 +115,7 @@ impl Listed<'_> {
         }
     }
 
+    /// Its name, without the schema.
     pub fn name(&self) -> &str {
         match self {
             Self::Table(table) => &table.name,
@@ -123,6 +127,7 @@ impl Listed<'_> {
         }
     }
 
+    /// The oid of its schema.
     pub fn schema(&self) -> Oid {
         match self {
             Self::Table(table) => table.schema,
@@ -305,6 +310,7 @@ pub fn columns<'a>(listed: &'a Listed<'_>) -> Vec<ListedColumn<'a>> {
     }
 }
 
+/// The unique constraints that a table's own key enforces, as the indexes that PostgreSQL would have for them.
 pub fn keys_of(table: &Table) -> impl Iterator<Item = ListedIndex<'_>> {
     table.uniques.iter().filter(|unique| unique.enforced_by == Enforcement::TableKey).map(|unique| ListedIndex {
         oid: unique.oid,

@@ -40,6 +40,7 @@ pub fn of_table(state: &CatalogState, groups: &ColocationGroups, table: &Table) 
     merged(&table.options, &OF_TABLES, derived)
 }
 
+/// Whether a table is in a session's temporary schema.
 pub fn is_temporary(state: &CatalogState, table: &Table) -> bool {
     state.schema(table.schema).is_some_and(|schema| schema.owner.is_some())
 }

@@ -11,14 +11,16 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use futures::future::BoxFuture;
 use schema::foreign_keys::CompiledKey;
+use schema::target_table::TargetTable;
 use schema::write_set::RowEvent;
 use txn::deferred::{Task, What};
 
 use super::children::{self, Gone};
 use super::parents::{self, Wanted};
 use super::{Keys, actions};
-use crate::execute::{STALE_ATTEMPTS, STALE_PAUSE, is_stale};
 use crate::session::SessionState;
+use crate::session::statement_state::FoundKeys;
+use crate::stale_map::{STALE_ATTEMPTS, STALE_PAUSE, is_stale};
 use crate::triggers;
 
 /// Events that a statement may leave at most.
@@ -28,14 +30,11 @@ const EARLY_FROM: usize = 20_000;
 /// Keys that a statement remembers to have found.
 const FOUND_MAX: usize = 1_000_000;
 
-/// What a statement has found of rows that it references; they are locked.
-pub type FoundKeys = HashSet<(Oid, Bytes)>;
-
 /// A violation, and which task's it is.
 type Violation = (usize, Oid, Report);
 
 /// The end of a statement: checks what it wrote, does what follows from it, and runs the triggers of its rows.
-pub fn finish_statement(session: &mut SessionState) -> BoxFuture<'_, Result<(), Report>> {
+pub(crate) fn finish_statement(session: &mut SessionState) -> BoxFuture<'_, Result<(), Report>> {
     Box::pin(async move {
         let mut found = std::mem::take(&mut session.statement.found_keys);
         let mut fired = Vec::new();
@@ -59,7 +58,7 @@ fn defer(session: &mut SessionState, tasks: Vec<Task>, keys: &Keys) -> Result<Ve
 }
 
 /// Looks for what many new rows reference while their statement goes on, so that not all of them must be remembered. What is not there yet may come.
-pub async fn look_early(session: &mut SessionState) -> Result<(), Report> {
+pub(crate) async fn look_early(session: &mut SessionState) -> Result<(), Report> {
     if session.statement.row_events.len() > EVENTS_MAX {
         return Err(Report::new(SqlState::OUT_OF_MEMORY, "out of memory")
             .with_detail("Too many rows of one statement wait for the check of a foreign key, or for a trigger."));
@@ -84,7 +83,7 @@ pub async fn look_early(session: &mut SessionState) -> Result<(), Report> {
 }
 
 /// Carries out what was deferred, of these constraints or of all.
-pub fn run_deferred<'a>(session: &'a mut SessionState, constraints: Option<&'a [Oid]>) -> BoxFuture<'a, Result<(), Report>> {
+pub(crate) fn run_deferred<'a>(session: &'a mut SessionState, constraints: Option<&'a [Oid]>) -> BoxFuture<'a, Result<(), Report>> {
     Box::pin(async move {
         let tasks = session.transaction.take_deferred(constraints);
         let (fired, tasks): (Vec<Task>, Vec<Task>) = tasks.into_iter().partition(|task| matches!(task.what, What::Fires(_)));
@@ -150,7 +149,7 @@ fn tasks_of(session: &SessionState, events: Vec<RowEvent>) -> Result<(Vec<Task>,
     Ok((tasks, keys))
 }
 
-fn moves(target: &schema::target_table::TargetTable, event: &RowEvent) -> Result<bool, Report> {
+fn moves(target: &TargetTable, event: &RowEvent) -> Result<bool, Report> {
     event.old.as_ref().map_or(Ok(false), |old| Ok(target.key(old)? != event.key))
 }
 

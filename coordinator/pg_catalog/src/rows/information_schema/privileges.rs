@@ -1,4 +1,4 @@
-//! The information schema: privileges, and roles as it sees them.
+//! Privileges and roles.
 
 use std::collections::BTreeSet;
 
@@ -8,9 +8,9 @@ use common::ids::Oid;
 use schema::built_in::objects::{self, Listed};
 use schema::privileges;
 
-use super::schema_relations::relations;
-use super::{Reading, Row, text, yes_or_no};
+use super::relations::relations;
 use crate::roles::role_name;
+use crate::rows::{Reading, Row, text, yes_or_no};
 
 /// A privilege that somebody has.
 struct Given {
@@ -79,11 +79,11 @@ fn tables(reading: &Reading<'_>, seen: Seen) -> Vec<Row> {
     rows
 }
 
-pub(super) fn table_privileges(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn table_privileges(reading: &Reading<'_>) -> Vec<Row> {
     tables(reading, Seen::All)
 }
 
-pub(super) fn role_table_grants(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn role_table_grants(reading: &Reading<'_>) -> Vec<Row> {
     tables(reading, Seen::Roles)
 }
 
@@ -111,11 +111,11 @@ fn columns(reading: &Reading<'_>, seen: Seen) -> Vec<Row> {
     rows
 }
 
-pub(super) fn column_privileges(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn column_privileges(reading: &Reading<'_>) -> Vec<Row> {
     columns(reading, Seen::All)
 }
 
-pub(super) fn role_column_grants(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn role_column_grants(reading: &Reading<'_>) -> Vec<Row> {
     columns(reading, Seen::Roles)
 }
 
@@ -134,11 +134,11 @@ fn routines(reading: &Reading<'_>, seen: Seen) -> Vec<Row> {
     rows
 }
 
-pub(super) fn routine_privileges(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn routine_privileges(reading: &Reading<'_>) -> Vec<Row> {
     routines(reading, Seen::All)
 }
 
-pub(super) fn role_routine_grants(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn role_routine_grants(reading: &Reading<'_>) -> Vec<Row> {
     routines(reading, Seen::Roles)
 }
 
@@ -163,16 +163,16 @@ fn usage(reading: &Reading<'_>, seen: Seen) -> Vec<Row> {
     rows
 }
 
-pub(super) fn usage_privileges(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn usage_privileges(reading: &Reading<'_>) -> Vec<Row> {
     usage(reading, Seen::All)
 }
 
-pub(super) fn role_usage_grants(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn role_usage_grants(reading: &Reading<'_>) -> Vec<Row> {
     usage(reading, Seen::Roles)
 }
 
 /// The types of rows.
-pub(super) fn udt_privileges(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn udt_privileges(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for ty in reading.catalog.all_user_types().filter(|ty| ty.rows().is_some()) {
         let acl = privileges::acl(reading.catalog, ObjectClass::Type, ty.oid);
@@ -185,7 +185,7 @@ pub(super) fn udt_privileges(reading: &Reading<'_>) -> Vec<Row> {
     rows
 }
 
-pub(super) fn enabled_roles(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn enabled_roles(reading: &Reading<'_>) -> Vec<Row> {
     let user = user(reading);
     let own = reading.catalog.roles().filter(|role| reading.catalog.has_rights_of(user, role.oid));
     own.map(|role| vec![text(&role.name)]).collect()
@@ -203,10 +203,10 @@ fn applicable(reading: &Reading<'_>, is_shown: impl Fn(bool) -> bool) -> Vec<Row
     rows
 }
 
-pub(super) fn applicable_roles(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn applicable_roles(reading: &Reading<'_>) -> Vec<Row> {
     applicable(reading, |_| true)
 }
 
-pub(super) fn administrable_roles(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn administrable_roles(reading: &Reading<'_>) -> Vec<Row> {
     applicable(reading, |admin| admin)
 }

@@ -1,4 +1,4 @@
-//! The information schema: constraints.
+//! Constraints.
 //!
 //! A NOT NULL is a CHECK to the standard, under a name made of numbers as in PostgreSQL.
 
@@ -8,10 +8,10 @@ use catalog::objects::{Column, ForeignKey, ReferentialAction, Table, UniqueConst
 use common::datum::Datum;
 use types::quoting::quote_ident;
 
-use super::constraints::{columns_of, enforcing_index};
-use super::schema_relations::{is_changed, is_open_column, is_own};
-use super::{NULL, Reading, Row, text, yes_or_no};
+use super::relations::{is_changed, is_open_column, is_own};
 use crate::definition_text;
+use crate::rows::pg_catalog::constraints::{columns_of, enforcing_index};
+use crate::rows::{NULL, Reading, Row, text, yes_or_no};
 
 /// `catalog, schema, name` of a constraint or of a table.
 fn qualified(reading: &Reading<'_>, table: &Table, name: &str) -> [Datum; 3] {
@@ -26,7 +26,7 @@ fn not_null_name(table: &Table, column: &Column) -> String {
     format!("{}_{}_{}_not_null", table.schema, table.oid, column.attnum)
 }
 
-pub(super) fn table_constraints(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn table_constraints(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.catalog.tables().filter(|table| is_changed(reading, table.oid)) {
         let mut push = |name: &str, kind: &str, deferrable: bool, deferred: bool| {
@@ -74,7 +74,7 @@ fn rule(action: ReferentialAction) -> &'static str {
     }
 }
 
-pub(super) fn referential_constraints(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn referential_constraints(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.catalog.tables().filter(|table| is_changed(reading, table.oid)) {
         for key in &table.foreign_keys {
@@ -95,7 +95,7 @@ fn references<'a>(reading: &'a Reading<'_>, table: &'a Table) -> impl Iterator<I
     table.foreign_keys.iter().filter_map(|key| Some((key, reading.catalog.table(key.referenced)?)))
 }
 
-pub(super) fn key_column_usage(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn key_column_usage(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.catalog.tables() {
         for unique in &table.uniques {
@@ -123,7 +123,7 @@ pub(super) fn key_column_usage(reading: &Reading<'_>) -> Vec<Row> {
     rows
 }
 
-pub(super) fn constraint_column_usage(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn constraint_column_usage(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.catalog.tables() {
         let checks = table.checks.iter().map(|check| (&check.name, columns_of(table, check)));
@@ -148,7 +148,7 @@ pub(super) fn constraint_column_usage(reading: &Reading<'_>) -> Vec<Row> {
     rows
 }
 
-pub(super) fn constraint_table_usage(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn constraint_table_usage(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.catalog.tables() {
         for unique in table.uniques.iter().filter(|_| is_own(reading, table.oid)) {
@@ -165,7 +165,7 @@ pub(super) fn constraint_table_usage(reading: &Reading<'_>) -> Vec<Row> {
     rows
 }
 
-pub(super) fn check_constraints(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn check_constraints(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.catalog.tables().filter(|table| is_own(reading, table.oid)) {
         let checks = table.checks.iter().map(|check| {

@@ -4,14 +4,15 @@ use catalog::roles::{LoginSettings, Role};
 use common::datum::Datum;
 use common::ids::Oid;
 
-use super::{NULL, Reading, Row, databases, oid, text};
+use super::databases;
 use crate::roles::{self, OWNER_OID};
+use crate::rows::{NULL, Reading, Row, oid, text};
 
 /// PostgreSQL's oid of the tablespace pg_default.
 pub(crate) const PG_DEFAULT: Oid = Oid(1663);
 
 /// Whether a tablespace has that oid.
-pub(super) fn is_tablespace(wanted: u32) -> bool {
+pub(crate) fn is_tablespace(wanted: u32) -> bool {
     wanted == PG_DEFAULT.0
 }
 
@@ -26,7 +27,7 @@ fn valid_until(role: &Role) -> Datum {
     role.valid_until.map_or(NULL, Datum::Timestamp)
 }
 
-pub(super) fn pg_authid(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_authid(reading: &Reading<'_>) -> Vec<Row> {
     let row = |role: &Role| {
         let a = role.attributes;
         let mut row = vec![oid(role.oid), text(&role.name)];
@@ -38,7 +39,7 @@ pub(super) fn pg_authid(reading: &Reading<'_>) -> Vec<Row> {
     reading.catalog.roles().map(|role| row(role)).collect()
 }
 
-pub(super) fn pg_roles(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_roles(reading: &Reading<'_>) -> Vec<Row> {
     let row = |role: &Role| {
         let a = role.attributes;
         let mut row = vec![text(&role.name)];
@@ -61,15 +62,15 @@ fn users(reading: &Reading<'_>, password: impl Fn(&Role) -> Datum) -> Vec<Row> {
     reading.catalog.roles().filter(|role| role.attributes.login).map(row).collect()
 }
 
-pub(super) fn pg_user(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_user(reading: &Reading<'_>) -> Vec<Row> {
     users(reading, |_| text("********"))
 }
 
-pub(super) fn pg_shadow(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_shadow(reading: &Reading<'_>) -> Vec<Row> {
     users(reading, |role| role.password.as_ref().map_or(NULL, text))
 }
 
-pub(super) fn pg_group(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_group(reading: &Reading<'_>) -> Vec<Row> {
     let row = |role: &std::sync::Arc<Role>| {
         let members = role.members.iter().map(|member| oid(member.role)).collect();
         vec![text(&role.name), oid(role.oid), Datum::Array(members)]
@@ -77,7 +78,7 @@ pub(super) fn pg_group(reading: &Reading<'_>) -> Vec<Row> {
     reading.catalog.roles().filter(|role| !role.attributes.login).map(row).collect()
 }
 
-pub(super) fn pg_auth_members(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_auth_members(reading: &Reading<'_>) -> Vec<Row> {
     let of = |role: &std::sync::Arc<Role>| {
         let group = role.oid;
         let rows = role.members.iter();
@@ -86,12 +87,12 @@ pub(super) fn pg_auth_members(reading: &Reading<'_>) -> Vec<Row> {
     reading.catalog.roles().flat_map(of).collect()
 }
 
-pub(super) fn pg_db_role_setting(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_db_role_setting(reading: &Reading<'_>) -> Vec<Row> {
     let row = |settings: &std::sync::Arc<LoginSettings>| vec![oid(settings.database), oid(settings.role), configuration(Some(settings))];
     reading.catalog.login_settings().map(row).chain(databases::pg_db_role_setting(reading)).collect()
 }
 
-pub(super) fn pg_default_acl(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_default_acl(reading: &Reading<'_>) -> Vec<Row> {
     let said = reading.catalog.default_privileges();
     said.map(|said| {
         let kind = text(said.class.letter().to_string().replace('s', "S"));
@@ -100,6 +101,6 @@ pub(super) fn pg_default_acl(reading: &Reading<'_>) -> Vec<Row> {
     .collect()
 }
 
-pub(super) fn pg_tablespace(_: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_tablespace(_: &Reading<'_>) -> Vec<Row> {
     vec![vec![oid(PG_DEFAULT), text("pg_default"), oid(OWNER_OID)]]
 }

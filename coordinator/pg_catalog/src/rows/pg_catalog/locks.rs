@@ -15,7 +15,7 @@ use rpc::locks::{HeldLock, LockTarget, LockWaiter};
 use rpc::worker_api::{Answer, WorkerApi};
 use txn::coordinator::Coordinator;
 
-use super::{FALSE, NULL, Reading, Row, TRUE, big, oid, text};
+use crate::rows::{FALSE, NULL, Reading, Row, TRUE, oid, text};
 
 /// How long a worker may take to answer; a slower one is left out.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
@@ -34,7 +34,7 @@ async fn ask_all<T: Send + 'static>(coordinator: &Coordinator, ask: Question<T>)
 }
 
 /// Everybody who waits for a lock, and where.
-pub(super) async fn all_waits(coordinator: &Coordinator) -> Vec<(WorkerId, LockWaiter)> {
+pub(crate) async fn all_waits(coordinator: &Coordinator) -> Vec<(WorkerId, LockWaiter)> {
     ask_all(coordinator, |worker| async move { worker.lock_waits().await }.boxed()).await
 }
 
@@ -47,7 +47,7 @@ pub(crate) async fn blocking_pids(coordinator: &Coordinator, pid: i32) -> Datum 
 }
 
 /// As `locktype` and `wait_event` name it.
-pub(super) fn lock_type(target: LockTarget) -> &'static str {
+pub(crate) fn lock_type(target: LockTarget) -> &'static str {
     match target {
         LockTarget::Row(_) => "transactionid",
         LockTarget::Table(_) => "relation",
@@ -56,15 +56,15 @@ pub(super) fn lock_type(target: LockTarget) -> &'static str {
 }
 
 /// A transaction's number where PostgreSQL has 32 bits for it.
-pub(super) fn transaction_number(id: TransactionId) -> Datum {
+pub(crate) fn transaction_number(id: TransactionId) -> Datum {
     Datum::Oid(id.0 as u32)
 }
 
-fn relation(catalog: &CatalogState, relation: RelationId) -> Datum {
+pub(crate) fn relation(catalog: &CatalogState, relation: RelationId) -> Datum {
     catalog.table_of_storage(relation).map_or(NULL, |table| oid(table.oid))
 }
 
-pub(super) fn pg_locks(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
+pub(crate) fn pg_locks(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
         let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
         let (held, waits) =
@@ -151,32 +151,4 @@ fn transaction_row(pid: i32, id: TransactionId) -> Row {
     let mut row = vec![text("transactionid"), NULL, NULL, NULL, NULL, NULL, transaction_number(id), NULL, NULL, NULL];
     row.extend([text(format!("{pid}/0")), Datum::Int4(pid), text("ExclusiveLock"), TRUE, FALSE, NULL]);
     row
-}
-
-/// `partita.lock_waits`: who waits for whom, and where.
-pub(super) fn lock_waits(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
-    async move {
-        let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
-        let mut waits = all_waits(coordinator).await;
-        waits.sort_by_key(|(worker, wait)| (wait.owner, *worker, wait.ticket));
-        let row = |(worker, wait): (WorkerId, LockWaiter)| {
-            let kind = if matches!(wait.target, LockTarget::Row(_)) { "row" } else { lock_type(wait.target) };
-            let table = match wait.target {
-                LockTarget::Row(table) | LockTarget::Table(table) => relation(reading.catalog, table),
-                LockTarget::Advisory(_) => NULL,
-            };
-            let blockers: BTreeSet<i32> = wait.blockers.iter().map(|blocker| blocker.session).collect();
-            vec![
-                Datum::Int4(wait.owner.session),
-                Datum::Array(blockers.into_iter().map(Datum::Int4).collect()),
-                Datum::Int8(i64::from(worker.0)),
-                text(kind),
-                table,
-                text(wait.mode.name()),
-                big(wait.waited_ms),
-            ]
-        };
-        waits.into_iter().map(row).collect()
-    }
-    .boxed()
 }

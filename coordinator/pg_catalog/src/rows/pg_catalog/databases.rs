@@ -10,13 +10,13 @@ use schema::built_in::definitions;
 use types::character_sets::UTF8;
 
 use super::roles::PG_DEFAULT;
-use super::{NULL, Reading, Row, big, oid, text};
 use crate::roles::said_acl;
+use crate::rows::{NONE, NULL, Reading, Row, big, oid, text};
 
 /// What of the rights to connect PostgreSQL has put down for the templates.
 const TEMPLATE_RIGHTS: [&str; 2] = ["=c/postgres", "postgres=CTc/postgres"];
 
-pub(super) fn pg_database(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_database(reading: &Reading<'_>) -> Vec<Row> {
     let row = |database: &Database| {
         let is_first_template = matches!(database.oid, TEMPLATE0 | TEMPLATE1);
         vec![
@@ -45,22 +45,22 @@ pub(super) fn pg_database(reading: &Reading<'_>) -> Vec<Row> {
     reading.catalog.databases().map(|database| row(database)).collect()
 }
 
-pub(super) fn pg_db_role_setting(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_db_role_setting(reading: &Reading<'_>) -> Vec<Row> {
     let row = |database: &Database| {
         let settings = database.settings.iter().map(|(name, value)| text(format!("{name}={value}"))).collect();
-        vec![oid(database.oid), super::NONE, Datum::Array(settings)]
+        vec![oid(database.oid), NONE, Datum::Array(settings)]
     };
     reading.catalog.databases().filter(|database| !database.settings.is_empty()).map(|database| row(database)).collect()
 }
 
-pub(super) fn pg_shdescription(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_shdescription(reading: &Reading<'_>) -> Vec<Row> {
     let class = definitions::named("pg_catalog", "pg_database").map_or(Oid(0), |relation| relation.oid);
     let row = |database: &Database| Some(vec![oid(database.oid), oid(class), text(database.comment.as_ref()?)]);
     reading.catalog.databases().filter_map(|database| row(database)).collect()
 }
 
 /// Who is connected now is known; what PostgreSQL counts besides is not.
-pub(super) fn pg_stat_database(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
+pub(crate) fn pg_stat_database(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
         let sessions = match &reading.system.coordinator {
             Some(coordinator) => coordinator.all_sessions().await,
@@ -71,7 +71,7 @@ pub(super) fn pg_stat_database(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> 
             vec![oid(database.oid), text(&database.name), Datum::Int4(i32::try_from(connected).unwrap_or(i32::MAX)), big(0), big(0)]
         };
         // PostgreSQL counts what belongs to no database in a row of its own.
-        let shared = vec![super::NONE, NULL, Datum::Int4(0), big(0), big(0)];
+        let shared = vec![NONE, NULL, Datum::Int4(0), big(0), big(0)];
         std::iter::once(shared).chain(reading.catalog.databases().map(|database| row(database))).collect()
     }
     .boxed()

@@ -1,4 +1,4 @@
-//! The information schema: columns, and what their types are made of.
+//! Columns, and what their types are made of.
 
 use std::sync::Arc;
 
@@ -10,14 +10,14 @@ use common::user_types::UserType;
 use schema::built_in::objects::{self, Listed, ListedColumn};
 use schema::built_in::pg_type;
 
-use super::schema_relations::relations;
-use super::{NULL, Reading, Row, text, yes_or_no};
+use super::relations::relations;
 use crate::definition_text;
+use crate::rows::{NULL, Reading, Row, text, yes_or_no};
 
 /// The most bytes of a text, as PostgreSQL tells it.
 const TEXT_BYTES_MAX: i32 = 1 << 30;
 
-pub(super) fn columns(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn columns(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for listed in relations(reading) {
         for column in objects::columns(&listed) {
@@ -74,12 +74,12 @@ fn column_row(reading: &Reading<'_>, listed: &Listed<'_>, column: &ListedColumn<
 }
 
 /// The schema of a type that a user made.
-pub(super) fn user_schema(reading: &Reading<'_>, ty: SqlType) -> Datum {
+pub(crate) fn user_schema(reading: &Reading<'_>, ty: SqlType) -> Datum {
     reading.catalog.user_types().by_either_oid(ty.oid()).map_or(NULL, |(ty, _)| reading.schema(ty.schema))
 }
 
 /// The type that a domain is made over, with the domain; any other type is itself.
-pub(super) fn beneath_domain(reading: &Reading<'_>, ty: SqlType) -> (SqlType, Option<Arc<UserType>>) {
+pub(crate) fn beneath_domain(reading: &Reading<'_>, ty: SqlType) -> (SqlType, Option<Arc<UserType>>) {
     let domain = reading.catalog.user_types().by_oid(ty.oid()).filter(|_| ty.told_oid() != ty.oid());
     match domain.and_then(|domain| Some((domain, domain.domain()?))) {
         Some((domain, definition)) => (definition.base, Some(Arc::clone(domain))),
@@ -105,7 +105,7 @@ fn identity(reading: &Reading<'_>, listed: &Listed<'_>, column: &ListedColumn<'_
 }
 
 /// The name of a type in the standard's words.
-pub(super) fn data_type(ty: SqlType) -> String {
+pub(crate) fn data_type(ty: SqlType) -> String {
     match ty.scalar {
         _ if ty.is_array => "ARRAY".to_owned(),
         _ if ty.alias.is_some() => "USER-DEFINED".to_owned(),
@@ -115,7 +115,7 @@ pub(super) fn data_type(ty: SqlType) -> String {
     }
 }
 
-pub(super) fn udt_name(ty: SqlType) -> String {
+pub(crate) fn udt_name(ty: SqlType) -> String {
     if let Some(alias) = ty.alias {
         return format!("{}{}", if ty.is_array { "_" } else { "" }, alias.definition().name);
     }
@@ -126,7 +126,7 @@ pub(super) fn udt_name(ty: SqlType) -> String {
 }
 
 /// A collation that is another than the database's; columns of type name have one.
-pub(super) fn collation(reading: &Reading<'_>, ty: SqlType, of: Option<Collation>) -> [Datum; 3] {
+pub(crate) fn collation(reading: &Reading<'_>, ty: SqlType, of: Option<Collation>) -> [Datum; 3] {
     if let Some(collation) = of.map(Collation::definition) {
         return [reading.database(), reading.schema(collation.schema), text(&collation.name)];
     }
@@ -137,7 +137,7 @@ pub(super) fn collation(reading: &Reading<'_>, ty: SqlType, of: Option<Collation
 }
 
 /// Length in characters and in bytes; numeric precision, radix and scale; precision of times; fields of an interval.
-pub(super) fn dimensions(ty: SqlType) -> [Datum; 7] {
+pub(crate) fn dimensions(ty: SqlType) -> [Datum; 7] {
     let some = Datum::Int4;
     let number = |precision: i32, radix: i32, scale: Datum| [NULL, NULL, some(precision), some(radix), scale, NULL, NULL];
     if ty.is_array || ty.alias.is_some() {
@@ -175,7 +175,7 @@ pub(super) fn dimensions(ty: SqlType) -> [Datum; 7] {
 }
 
 /// The element types of columns that are arrays; the modifier of an element is not told, as in PostgreSQL.
-pub(super) fn element_types(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn element_types(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for listed in relations(reading) {
         let kind = if listed.is_view() { "VIEW" } else { "TABLE" };

@@ -13,17 +13,18 @@ use common::types::{Scalar, SqlType};
 use common::user_types::{UserType, UserTypeKind};
 use schema::built_in::definitions::PG_CATALOG;
 use schema::built_in::lookup::{INTERNAL_LANGUAGE, LANGUAGES, PLPGSQL_LANGUAGE, SQL_LANGUAGE};
-use schema::built_in::pg_type as list;
+use schema::built_in::{functions, pg_type as list};
 use schema::operator_classes::{self, CLASSES, OperatorClass};
 use schema::routine_signatures::constructed;
 
 use super::relations::{access_method, in_pg_catalog};
-use super::{FALSE, NONE, NULL, Reading, Row, TRUE, oid, text};
 use crate::definition_text;
 use crate::roles::{OWNER_OID, said_acl};
+use crate::rows::pg_catalog::roles;
+use crate::rows::{FALSE, NONE, NULL, Reading, Row, TRUE, oid, text};
 
 /// The operator class of an index's column; 0 for a type without an order.
-pub(super) fn class_of(method: &str, name: Option<&str>, ty: SqlType) -> Oid {
+pub(crate) fn class_of(method: &str, name: Option<&str>, ty: SqlType) -> Oid {
     let named = name.and_then(|name| operator_classes::named(method, name));
     named.or_else(|| operator_classes::default_of(method, ty)).map_or(Oid(0), |class| class.oid)
 }
@@ -35,17 +36,17 @@ pub(crate) fn is_known(kind: &str, wanted: u32) -> Option<bool> {
         "pg_collation_is_visible" => built_in().iter().any(|c| c.definition().oid == Oid(wanted)),
         "pg_opclass_is_visible" => CLASSES.iter().any(|class| class.oid.0 == wanted),
         "pg_opfamily_is_visible" => FAMILIES.iter().any(|f| f.0 == wanted),
-        "pg_operator_is_visible" => schema::built_in::functions::is_operator(wanted),
+        "pg_operator_is_visible" => functions::is_operator(wanted),
         "type" => list::by_oid(Oid(wanted)).is_some(),
-        "function" => schema::built_in::functions::name(Oid(wanted)).is_some(),
+        "function" => functions::name(Oid(wanted)).is_some(),
         "language" => [INTERNAL_LANGUAGE, SQL_LANGUAGE, PLPGSQL_LANGUAGE].contains(&Oid(wanted)),
-        "tablespace" => super::roles::is_tablespace(wanted),
+        "tablespace" => roles::is_tablespace(wanted),
         _ => false,
     };
     known.then_some(true)
 }
 
-pub(super) fn pg_type(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_type(reading: &Reading<'_>) -> Vec<Row> {
     let users = reading.catalog.all_user_types().chain(reading.catalog.user_types().of_relations());
     list::all().iter().map(type_row).chain(users.flat_map(|ty| user_type_rows(reading, ty))).collect()
 }
@@ -136,7 +137,7 @@ fn array_type(ty: &UserType, common: &list::PgType) -> list::PgType {
 }
 
 /// What types are made of, and the functions that came with types of ranges: object, what it needs, and how, each with its catalog's name.
-pub(super) fn dependencies(reading: &Reading<'_>) -> Vec<((&'static str, Oid), Oid, &'static str)> {
+pub(crate) fn dependencies(reading: &Reading<'_>) -> Vec<((&'static str, Oid), Oid, &'static str)> {
     let types = reading.catalog.user_types();
     let made = |ty: SqlType| types.by_either_oid(ty.oid()).map(|(ty, _)| ty.oid);
     let mut out = Vec::new();
@@ -158,7 +159,7 @@ pub(super) fn dependencies(reading: &Reading<'_>) -> Vec<((&'static str, Oid), O
     out
 }
 
-pub(super) fn pg_enum(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_enum(reading: &Reading<'_>) -> Vec<Row> {
     let rows = |ty: &Arc<UserType>| {
         let UserTypeKind::Enum(of) = ty.kind else { return Vec::new() };
         let definition = of.definition();
@@ -181,7 +182,7 @@ const RANGES: [[u32; 6]; 6] = [
     [3926, 20, 4536, 3124, 3928, 3923],
 ];
 
-pub(super) fn pg_range(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_range(reading: &Reading<'_>) -> Vec<Row> {
     let own = RANGES.map(|[range, subtype, multirange, class, canonical, distance]| {
         [range, subtype, multirange, 0, class, canonical, distance].map(Datum::Oid).to_vec()
     });
@@ -231,7 +232,7 @@ fn type_row(ty: &list::PgType) -> Row {
     ]
 }
 
-pub(super) fn pg_collation(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_collation(reading: &Reading<'_>) -> Vec<Row> {
     let row = |collation: &CollationDefinition| {
         let name = collation.name.as_str();
         let (provider, system, icu) = match (&collation.locale, name) {
@@ -253,11 +254,11 @@ pub(super) fn pg_collation(reading: &Reading<'_>) -> Vec<Row> {
 const UTF8: i32 = 6;
 
 /// All collations.
-pub(super) fn collations<'a>(reading: &'a Reading<'_>) -> impl Iterator<Item = &'a CollationDefinition> {
+pub(crate) fn collations<'a>(reading: &'a Reading<'_>) -> impl Iterator<Item = &'a CollationDefinition> {
     built_in().iter().map(|collation| collation.definition()).chain(reading.catalog.collations().map(AsRef::as_ref))
 }
 
-pub(super) fn pg_opclass(_: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_opclass(_: &Reading<'_>) -> Vec<Row> {
     let row = |class: &OperatorClass| {
         let (method, name) = (oid(access_method(class.method)), text(class.name));
         let (family, ty) = (oid(class.family), oid(class.accepted.oid()));
@@ -351,7 +352,7 @@ const FAMILIES: &[(u32, &str)] = &[
     (6194, "record_ops"),
 ];
 
-pub(super) fn pg_opfamily(_: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_opfamily(_: &Reading<'_>) -> Vec<Row> {
     let row = |(family, name): &(u32, &str)| {
         let method = CLASSES.iter().find(|class| class.family.0 == *family).map_or("btree", |class| class.method);
         vec![Datum::Oid(*family), oid(access_method(method)), text(*name), in_pg_catalog(), oid(OWNER_OID)]
@@ -359,7 +360,7 @@ pub(super) fn pg_opfamily(_: &Reading<'_>) -> Vec<Row> {
     FAMILIES.iter().map(row).collect()
 }
 
-pub(super) fn pg_language(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_language(reading: &Reading<'_>) -> Vec<Row> {
     let row = |(number, name, is_procedural, is_trusted): (Oid, &str, bool, bool)| {
         let owner = oid(reading.catalog.owner(number));
         let acl = said_acl(reading.catalog, ObjectClass::Language, number);

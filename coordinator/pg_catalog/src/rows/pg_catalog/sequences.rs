@@ -4,16 +4,14 @@ use catalog::objects::Sequence;
 use catalog::privileges::{ObjectClass, Privileges};
 use common::datum::Datum;
 use common::ids::Oid;
-use common::types::Scalar;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use schema::privileges::allowed;
 
-use super::schema_relations::is_own;
-use super::{NULL, Reading, Row, oid, text, yes_or_no};
 use crate::roles::owner_name;
+use crate::rows::{NULL, Reading, Row, oid, text};
 
-pub(super) fn pg_sequence(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_sequence(reading: &Reading<'_>) -> Vec<Row> {
     let row = |s: &Sequence| {
         let ty = oid(s.ty.oid());
         let numbers = [s.start, s.increment, s.max, s.min, s.cache].map(Datum::Int8);
@@ -23,11 +21,11 @@ pub(super) fn pg_sequence(reading: &Reading<'_>) -> Vec<Row> {
 }
 
 /// Whether the user may do any of this with a sequence.
-fn is_open(reading: &Reading<'_>, sequence: Oid, any_of: Privileges) -> bool {
+pub(crate) fn is_open(reading: &Reading<'_>, sequence: Oid, any_of: Privileges) -> bool {
     !allowed(reading.catalog, reading.system.settings.role, ObjectClass::Sequence, sequence, any_of).is_empty()
 }
 
-pub(super) fn pg_sequences(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
+pub(crate) fn pg_sequences(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
         let mut rows = Vec::new();
         for s in reading.catalog.sequences() {
@@ -45,22 +43,4 @@ pub(super) fn pg_sequences(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
         rows
     }
     .boxed()
-}
-
-/// The standard has no sequences of identity columns.
-pub(super) fn information_schema_sequences(reading: &Reading<'_>) -> Vec<Row> {
-    let row = |s: &Sequence| {
-        let bits = match s.ty.scalar {
-            Scalar::Int2 => 16,
-            Scalar::Int4 => 32,
-            _ => 64,
-        };
-        let mut row = vec![reading.database(), reading.schema(s.schema), text(&s.name), text(s.ty.display_name())];
-        row.extend([bits, 2, 0].map(Datum::Int4));
-        row.extend([s.start, s.min, s.max, s.increment].map(|n| text(n.to_string())));
-        row.push(yes_or_no(s.cycle));
-        row
-    };
-    let of_standard = reading.catalog.sequences().filter(|s| !s.owner.is_some_and(|o| o.is_identity));
-    of_standard.filter(|s| is_own(reading, s.oid) || is_open(reading, s.oid, ObjectClass::Sequence.all())).map(|s| row(s)).collect()
 }

@@ -6,10 +6,10 @@ use common::datum::Datum;
 use common::ids::Oid;
 use schema::built_in::pg_type::type_oid;
 
-use super::{NONE, Row, oid, text};
+use crate::rows::{NONE, Row, oid, text};
 
 /// A row of pg_operator.
-pub(super) fn operator_row(catalog: &CatalogState, operator: &Operator) -> Row {
+pub(crate) fn operator_row(catalog: &CatalogState, operator: &Operator) -> Row {
     let optional = |found: Option<Oid>| found.map_or(NONE, oid);
     let (function, result) = match &operator.function {
         Some(function) => (oid(function.oid), oid(type_oid(&function.result))),
@@ -24,7 +24,7 @@ pub(super) fn operator_row(catalog: &CatalogState, operator: &Operator) -> Row {
 }
 
 /// A row of pg_cast.
-pub(super) fn cast_row(cast: &Cast) -> Row {
+pub(crate) fn cast_row(cast: &Cast) -> Row {
     let (function, method) = match cast.method {
         CastMethod::Function(function) => (oid(function), "f"),
         CastMethod::Relabel => (NONE, "b"),

@@ -10,16 +10,19 @@ use common::datum::Datum;
 use common::ids::{FIRST_USER_OID, Oid};
 use schema::built_in::pg_type::type_oid;
 use schema::built_in::{definitions, objects};
+use schema::schema_view;
 use schema::storage_parameters::shown;
 use sql::bind::deparse::Deparser;
 use sql::pinning::used;
 
-use super::{Reading, Row, constraints, oid, text, types};
+use super::{constraints, types};
 use crate::definition_text::TriggerOwner;
+use crate::rows::pg_catalog::activity::PARTITA;
+use crate::rows::{Reading, Row, oid, text};
 
 /// Indexes depend on constraints (internally) or on their tables, constraints and defaults on tables, views on what they show, relations on
 /// schemas.
-pub(super) fn pg_depend(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_depend(reading: &Reading<'_>) -> Vec<Row> {
     let class = |name: &str| definitions::named("pg_catalog", name).map_or(Oid(0), |relation| relation.oid);
     let (relation, constraint) = (class("pg_class"), class("pg_constraint"));
     let (namespace, default) = (class("pg_namespace"), class("pg_attrdef"));
@@ -41,7 +44,7 @@ pub(super) fn pg_depend(reading: &Reading<'_>) -> Vec<Row> {
     for table in reading.catalog.tables() {
         table.materialized.iter().for_each(|materialized| shows(table.oid, &materialized.query));
     }
-    let extension = (class("pg_extension"), super::activity::PARTITA, 0);
+    let extension = (class("pg_extension"), PARTITA, 0);
     for own in definitions::all().iter().filter(|own| own.schema.name == "partita") {
         rows.push(row((relation, own.oid), extension, "e"));
     }
@@ -165,7 +168,7 @@ fn on_primary_keys(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Ro
     let materialized = catalog.tables().filter_map(|table| Some((table.oid, &table.materialized.as_ref()?.query)));
     let mut rows = Vec::new();
     for (view, query) in catalog.views().map(|view| (view.oid, &view.query)).chain(materialized) {
-        let info = Arc::new(schema::schema_view::query_info(query));
+        let info = Arc::new(schema_view::query_info(query));
         let keys = query.uses.iter().filter_map(|used| Some((used.relation, catalog.table(used.relation)?.primary_key()?.oid)));
         let needed = keys.filter(|(table, _)| deparser.needs_primary_key(&info, *table));
         rows.extend(needed.map(|(_, key)| dependency((class("pg_rewrite"), objects::rule_oid(view)), (constraint, key, 0), "n")));

@@ -1,4 +1,4 @@
-//! The information schema: schemas, relations, privileges, roles.
+//! Schemas, relations, character sets and collations, and which objects the current role may see.
 
 use catalog::objects::ViewUse;
 use catalog::privileges::{Members, ObjectClass, Privileges};
@@ -9,17 +9,19 @@ use common::ids::Oid;
 use schema::built_in::definitions;
 use schema::built_in::objects::{self, Listed};
 use schema::privileges::{allowed, allowed_for_column};
+use schema::schema_view;
 use sql::schema::CheckOption;
 
-use super::{NULL, Reading, Row, text, types, yes_or_no};
 use crate::roles::owner_name;
+use crate::rows::pg_catalog::types;
+use crate::rows::{NULL, Reading, Row, text, yes_or_no};
 use crate::view_text;
 
-pub(super) fn catalog_name(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn catalog_name(reading: &Reading<'_>) -> Vec<Row> {
     vec![vec![reading.database()]]
 }
 
-pub(super) fn schemata(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn schemata(reading: &Reading<'_>) -> Vec<Row> {
     let system = definitions::SCHEMAS.iter().map(|s| (s.oid, s.name));
     let users = reading.catalog.schemas().map(|s| (s.oid, s.name.as_str()));
     let row = |(oid, name): (Oid, &str)| vec![reading.database(), text(name), text(owner_name(reading.catalog, oid))];
@@ -31,7 +33,7 @@ pub(super) fn schemata(reading: &Reading<'_>) -> Vec<Row> {
 }
 
 /// Tables and views: what is no index, and no other session's.
-pub(super) fn relations<'a>(reading: &Reading<'a>) -> impl Iterator<Item = Listed<'a>> {
+pub(crate) fn relations<'a>(reading: &Reading<'a>) -> impl Iterator<Item = Listed<'a>> {
     let session = reading.system.settings.backend_pid;
     let is_seen = move |listed: &Listed<'_>| owner(reading, listed).is_none_or(|owner| owner.session == session);
     let all = objects::all(reading.catalog).into_iter();
@@ -41,18 +43,18 @@ pub(super) fn relations<'a>(reading: &Reading<'a>) -> impl Iterator<Item = Liste
 }
 
 /// Whether the user has the rights of an object's owner.
-pub(super) fn is_own(reading: &Reading<'_>, object: Oid) -> bool {
+pub(crate) fn is_own(reading: &Reading<'_>, object: Oid) -> bool {
     reading.catalog.has_rights_of(reading.system.settings.role, reading.catalog.owner(object))
 }
 
 /// Whether the user may change a relation in some way, or reference it: what is told of its constraints goes by that.
-pub(super) fn is_changed(reading: &Reading<'_>, relation: Oid) -> bool {
+pub(crate) fn is_changed(reading: &Reading<'_>, relation: Oid) -> bool {
     let but_read = |class: ObjectClass| class.all().without(Privileges::SELECT);
     is_open(reading, relation, but_read(ObjectClass::Table), but_read(ObjectClass::Column))
 }
 
 /// Whether the user may do something with a column.
-pub(super) fn is_open_column(reading: &Reading<'_>, relation: Oid, attnum: i16) -> bool {
+pub(crate) fn is_open_column(reading: &Reading<'_>, relation: Oid, attnum: i16) -> bool {
     let (role, all) = (reading.system.settings.role, ObjectClass::Column.all());
     is_own(reading, relation)
         || !allowed(reading.catalog, role, ObjectClass::Table, relation, all).is_empty()
@@ -76,7 +78,7 @@ fn owner<'a>(reading: &Reading<'a>, listed: &Listed<'_>) -> Option<&'a SchemaOwn
     reading.catalog.schema(listed.schema())?.owner.as_ref()
 }
 
-pub(super) fn tables(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn tables(reading: &Reading<'_>) -> Vec<Row> {
     let row = |listed: Listed<'_>| {
         let is_temporary = owner(reading, &listed).is_some();
         let kind = match (listed.is_view(), is_temporary) {
@@ -102,7 +104,7 @@ fn is_changeable(listed: &Listed<'_>) -> bool {
 }
 
 /// The rows of the system's views are computed, so that they have no definition in SQL.
-pub(super) fn views(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn views(reading: &Reading<'_>) -> Vec<Row> {
     let row = |listed: Listed<'_>| {
         let mut row = vec![reading.database(), reading.schema(listed.schema()), text(listed.name())];
         let definition = match &listed {
@@ -110,7 +112,7 @@ pub(super) fn views(reading: &Reading<'_>) -> Vec<Row> {
             _ => NULL,
         };
         let check_option = match &listed {
-            Listed::View(view) => schema::schema_view::check_option(view),
+            Listed::View(view) => schema_view::check_option(view),
             _ => None,
         };
         let check_option = match check_option {
@@ -139,13 +141,13 @@ fn used_by_views(reading: &Reading<'_>, mut found: impl FnMut(Row, &ViewUse)) {
     }
 }
 
-pub(super) fn view_table_usage(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn view_table_usage(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     used_by_views(reading, |row, _| rows.push(row));
     rows
 }
 
-pub(super) fn view_column_usage(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn view_column_usage(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     let all = objects::all(reading.catalog);
     used_by_views(reading, |row, used| {
@@ -156,13 +158,13 @@ pub(super) fn view_column_usage(reading: &Reading<'_>) -> Vec<Row> {
     rows
 }
 
-pub(super) fn character_sets(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn character_sets(reading: &Reading<'_>) -> Vec<Row> {
     let set = [NULL, NULL, text("UTF8"), text("UCS"), text("UTF8")];
     let collation = [reading.database(), text("pg_catalog"), text("default")];
     vec![set.into_iter().chain(collation).collect()]
 }
 
-pub(super) fn collations(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn collations(reading: &Reading<'_>) -> Vec<Row> {
     let row = |c: &CollationDefinition| vec![reading.database(), reading.schema(c.schema), text(&c.name), text("NO PAD")];
     types::collations(reading).map(row).collect()
 }

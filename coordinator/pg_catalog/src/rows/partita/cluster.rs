@@ -12,10 +12,10 @@ use partition::hash::HASH_PREFIX_LEN;
 use types::format_settings::FormatSettings;
 use types::text_output;
 
-use super::{NULL, Reading, Row, big, oid, text};
+use crate::rows::{NULL, Reading, Row, big, oid, text};
 use crate::sizes::{self, Sizes};
 
-pub(super) fn partitions(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
+pub(crate) fn partitions(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
         let sizes = reading.sizes().await;
         let format = &reading.system.settings.format;
@@ -88,7 +88,7 @@ fn worker_number(id: WorkerId) -> Datum {
     Datum::Int8(i64::from(id.0))
 }
 
-pub(super) fn workers(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
+pub(crate) fn workers(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
         let sizes = reading.sizes().await;
         let mut owned: HashMap<WorkerId, Vec<_>> = HashMap::new();
@@ -113,19 +113,19 @@ pub(super) fn workers(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
 }
 
 /// The coordinators that the catalog has heard of lately.
-pub(super) fn coordinators(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn coordinators(reading: &Reading<'_>) -> Vec<Row> {
     reading.catalog.coordinators().map(|known| vec![text(&known.name), text(&known.address)]).collect()
 }
 
 /// What open transactions have put into the catalog for the workers to know.
-pub(super) fn open_schema_changes(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn open_schema_changes(reading: &Reading<'_>) -> Vec<Row> {
     let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
     let state = coordinator.cache.current();
     state.shadows().map(|(id, shadow)| vec![big(id.0), text(&shadow.node), Datum::Bool(shadow.prepared.is_some())]).collect()
 }
 
 /// How far each asynchronous index is behind each partition of its table.
-pub(super) fn index_lag(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
+pub(crate) fn index_lag(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
         let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
         let lags = sizes::index_lags(reading.catalog, &coordinator.directory).await;
@@ -143,22 +143,6 @@ pub(super) fn index_lag(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
             }
         }
         rows
-    }
-    .boxed()
-}
-
-/// Rows are counted by the workers; what PostgreSQL counts besides is unknown.
-pub(super) fn pg_stat_user_tables(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
-    async move {
-        let sizes = reading.sizes().await;
-        let row = |table: &catalog::objects::Table| {
-            let live = sizes.relation(reading.catalog, table.storage).map_or(NULL, |size| big(size.rows));
-            let mut row = vec![oid(table.oid), reading.schema(table.schema), text(&table.name)];
-            row.extend(std::iter::repeat_n(NULL, 8));
-            row.push(live);
-            row
-        };
-        reading.catalog.tables().map(|table| row(table)).collect()
     }
     .boxed()
 }

@@ -5,6 +5,7 @@ use catalog::roles::READ_ALL_STATS;
 use common::datum::Datum;
 use common::ids::{Oid, WorkerId};
 use common::interval::Interval;
+use executor::cursors::Cursor;
 use executor::session::prepared_statements::PreparedStatement;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -12,15 +13,16 @@ use rpc::coordinator_api::{ActivityState, SessionInfo};
 use rpc::locks::LockWaiter;
 use schema::built_in::definitions::PG_CATALOG;
 use schema::built_in::lookup::EXTENSIONS;
+use schema::settings::DescribedSetting;
 use types::format_settings::TimeZone;
 
 use super::locks::{all_waits, lock_type, transaction_number};
-use super::{FALSE, NULL, Reading, Row, oid, text};
 use crate::roles::{OWNER_OID, role_oid};
+use crate::rows::{FALSE, NULL, Reading, Row, oid, text};
 
-pub(super) fn pg_settings(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_settings(reading: &Reading<'_>) -> Vec<Row> {
     let parameters = &reading.system.parameters;
-    let row = |known: schema::settings::DescribedSetting| {
+    let row = |known: DescribedSetting| {
         let source = if known.value == known.default { "default" } else { "session" };
         let words = known.words.map_or(NULL, |words| Datum::Array(words.iter().map(|word| text(*word)).collect()));
         vec![
@@ -47,16 +49,16 @@ pub(super) fn pg_settings(reading: &Reading<'_>) -> Vec<Row> {
 }
 
 /// The extensions that are accepted: their functions are there.
-pub(super) fn pg_available_extensions(_: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_available_extensions(_: &Reading<'_>) -> Vec<Row> {
     let row = |(name, version, comment): &(&str, &str, &str)| vec![text(*name), text(*version), text(*version), text(*comment)];
     EXTENSIONS.iter().map(row).collect()
 }
 
 /// To tools, the schema `partita` is an extension's: they leave it out of dumps and of what they compare.
-pub(super) const PARTITA: Oid = Oid(13560);
+pub(crate) const PARTITA: Oid = Oid(13560);
 
 /// Those that are there without being asked for.
-pub(super) fn pg_extension(_: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_extension(_: &Reading<'_>) -> Vec<Row> {
     let row = |(extension, name, schema): (u32, &str, Oid)| {
         vec![Datum::Oid(extension), text(name), oid(OWNER_OID), oid(schema), FALSE, text("1.0"), NULL, NULL]
     };
@@ -64,8 +66,8 @@ pub(super) fn pg_extension(_: &Reading<'_>) -> Vec<Row> {
 }
 
 /// The cursors of the session.
-pub(super) fn pg_cursors(reading: &Reading<'_>) -> Vec<Row> {
-    let row = |cursor: &std::sync::Arc<executor::cursors::Cursor>| {
+pub(crate) fn pg_cursors(reading: &Reading<'_>) -> Vec<Row> {
+    let row = |cursor: &std::sync::Arc<Cursor>| {
         vec![
             text(cursor.name.clone()),
             text(&*cursor.statement),
@@ -79,7 +81,7 @@ pub(super) fn pg_cursors(reading: &Reading<'_>) -> Vec<Row> {
 }
 
 /// The prepared statements of the session.
-pub(super) fn pg_prepared_statements(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_prepared_statements(reading: &Reading<'_>) -> Vec<Row> {
     let row = |(name, statement): (String, PreparedStatement)| {
         vec![
             text(name),
@@ -95,7 +97,7 @@ pub(super) fn pg_prepared_statements(reading: &Reading<'_>) -> Vec<Row> {
 }
 
 /// The sessions of all coordinators.
-pub(super) fn pg_stat_activity(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
+pub(crate) fn pg_stat_activity(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
         let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
         let (waits, sessions) = tokio::join!(all_waits(coordinator), coordinator.all_sessions());
@@ -104,7 +106,7 @@ pub(super) fn pg_stat_activity(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> 
     .boxed()
 }
 
-pub(super) fn pg_stat_ssl(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
+pub(crate) fn pg_stat_ssl(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     of_each_session(reading, |reading, session| match &session.tls {
         _ if !is_open(reading, session) => vec![Datum::Int4(session.pid), NULL],
         None => vec![Datum::Int4(session.pid), FALSE],
@@ -115,7 +117,7 @@ pub(super) fn pg_stat_ssl(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     })
 }
 
-pub(super) fn pg_stat_gssapi(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
+pub(crate) fn pg_stat_gssapi(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     of_each_session(reading, |_, session| vec![Datum::Int4(session.pid), FALSE, NULL, FALSE])
 }
 
@@ -128,12 +130,12 @@ fn of_each_session<'a>(reading: Reading<'a>, row: fn(&Reading<'_>, &SessionInfo)
 }
 
 /// No log is archived.
-pub(super) fn pg_stat_archiver(_: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_stat_archiver(_: &Reading<'_>) -> Vec<Row> {
     vec![vec![Datum::Int8(0), NULL, NULL, Datum::Int8(0)]]
 }
 
 /// A row of what nobody counts.
-pub(super) fn uncounted(_: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn uncounted(_: &Reading<'_>) -> Vec<Row> {
     vec![Vec::new()]
 }
 
@@ -196,7 +198,7 @@ fn redact(mut row: Row) -> Row {
     row
 }
 
-pub(super) fn pg_timezone_abbrevs(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_timezone_abbrevs(reading: &Reading<'_>) -> Vec<Row> {
     let now = reading.system.settings.statement_micros;
     let row = |(name, offset, is_dst): (&str, i32, bool)| vec![text(name), zone_offset(offset), Datum::Bool(is_dst)];
     types::zone::abbreviations(now).map(row).collect()
@@ -206,7 +208,7 @@ fn zone_offset(seconds: i32) -> Datum {
     Datum::Interval(Interval { months: 0, days: 0, micros: i64::from(seconds) * 1_000_000 })
 }
 
-pub(super) fn pg_timezone_names(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_timezone_names(reading: &Reading<'_>) -> Vec<Row> {
     let now = reading.system.settings.statement_micros;
     let row = |name: &str| {
         let zone = types::zone::named(name)?;

@@ -12,9 +12,11 @@ use schema::built_in::objects::{self, Listed, ListedIndex};
 use schema::built_in::pg_type;
 use schema::storage_parameters::colocation::ColocationGroups;
 use schema::storage_parameters::shown;
+use schema::{partition_routing, privileges};
 
-use super::{FALSE, NONE, NULL, Reading, Row, TRUE, count, int2s, oid, text};
 use crate::roles::{owner_name, said_acl, shown_acl};
+use crate::rows::pg_catalog::constraints;
+use crate::rows::{FALSE, NONE, NULL, Reading, Row, TRUE, count, int2s, oid, text};
 use crate::{definition_text, view_text};
 
 /// PostgreSQL's oid of the access method heap.
@@ -34,11 +36,11 @@ const ACCESS_METHODS: &[(Oid, &str, u32, &str)] = &[
 ];
 
 /// The oid of an access method of indexes.
-pub(super) fn access_method(name: &str) -> Oid {
+pub(crate) fn access_method(name: &str) -> Oid {
     ACCESS_METHODS.iter().find(|method| method.1 == name).map_or(BTREE, |method| method.0)
 }
 
-pub(super) fn pg_namespace(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_namespace(reading: &Reading<'_>) -> Vec<Row> {
     let system = definitions::SCHEMAS.iter().map(|s| (s.oid, s.name));
     let users = reading.catalog.schemas().map(|s| (s.oid, s.name.as_str()));
     let row = |(schema, name): (Oid, &str)| {
@@ -48,20 +50,20 @@ pub(super) fn pg_namespace(reading: &Reading<'_>) -> Vec<Row> {
     system.chain(users).map(row).collect()
 }
 
-pub(super) fn pg_class(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_class(reading: &Reading<'_>) -> Vec<Row> {
     let groups = ColocationGroups::of(reading.catalog);
     objects::all(reading.catalog).iter().map(|listed| class_row(reading, &groups, listed)).collect()
 }
 
 /// What the server's own schemas and relations were born with, which nobody has to restore.
-pub(super) fn pg_init_privs(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_init_privs(reading: &Reading<'_>) -> Vec<Row> {
     const PG_CLASS: Oid = Oid(1259);
     const PG_NAMESPACE: Oid = Oid(2615);
     let schemas = definitions::SCHEMAS.iter().map(|schema| (schema.oid, PG_NAMESPACE, ObjectClass::Schema));
     let relations = objects::all(reading.catalog);
     let relations = relations.iter().map(|listed| (listed.oid(), PG_CLASS, ObjectClass::Table));
     let row = |(object, class, kind): (Oid, Oid, ObjectClass)| {
-        let acl = schema::privileges::system_acl(reading.catalog, kind, object)?;
+        let acl = privileges::system_acl(reading.catalog, kind, object)?;
         Some(vec![oid(object), oid(class), Datum::Int4(0), text("i"), shown_acl(reading.catalog, &acl)])
     };
     schemas.chain(relations).filter_map(row).collect()
@@ -234,10 +236,10 @@ fn relation_acl(reading: &Reading<'_>, listed: &Listed<'_>) -> Datum {
 fn partition_bound(reading: &Reading<'_>, table: &Table) -> Datum {
     let parent = table.parents.first().and_then(|parent| reading.catalog.table(*parent));
     let bound = parent.zip(table.partition_bound.as_ref());
-    bound.map_or(NULL, |(parent, bound)| text(schema::partition_routing::bound_text(&parent, bound)))
+    bound.map_or(NULL, |(parent, bound)| text(partition_routing::bound_text(&parent, bound)))
 }
 
-pub(super) fn pg_partitioned_table(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_partitioned_table(reading: &Reading<'_>) -> Vec<Row> {
     let divided = reading.catalog.tables().filter(|table| table.is_divided());
     let row = |table: &std::sync::Arc<Table>| {
         let key = table.partition_key.as_ref()?;
@@ -261,7 +263,7 @@ fn options(options: &[(String, String)]) -> Datum {
     Datum::Array(options.iter().map(|(name, value)| text(format!("{name}={value}"))).collect())
 }
 
-pub(super) fn pg_attribute(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_attribute(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = attributes(reading);
     for row in &mut rows {
         let (Datum::Oid(relation), Datum::Int2(attnum)) = (&row[0], &row[5]) else { continue };
@@ -378,7 +380,7 @@ fn attribute(relation: Oid, name: &str, ty: SqlType, attnum: i16, shape: Attribu
     ]
 }
 
-pub(super) fn pg_inherits(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_inherits(reading: &Reading<'_>) -> Vec<Row> {
     let of_table = |table: &std::sync::Arc<Table>| {
         let parents = table.parents.iter().zip(1..);
         parents.map(|(parent, number)| vec![oid(table.oid), oid(*parent), Datum::Int4(number), FALSE]).collect::<Vec<_>>()
@@ -391,11 +393,11 @@ pub(super) fn pg_inherits(reading: &Reading<'_>) -> Vec<Row> {
     reading.catalog.tables().flat_map(of_table).chain(of_indexes).collect()
 }
 
-pub(super) fn pg_description(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_description(reading: &Reading<'_>) -> Vec<Row> {
     let class = |name: &str| definitions::named("pg_catalog", name).map_or(Oid(0), |relation| relation.oid);
     let (relation, namespace) = (class("pg_class"), class("pg_namespace"));
     let (types, constraint) = (class("pg_type"), class("pg_constraint"));
-    let constraints = super::constraints::all(reading.catalog);
+    let constraints = constraints::all(reading.catalog);
     let triggers = definition_text::TriggerOwner::all(reading.catalog).flat_map(|owner| owner.triggers.iter().map(|trigger| trigger.oid));
     let triggers: Vec<Oid> = triggers.collect();
     let trigger = class("pg_trigger");
@@ -433,7 +435,7 @@ pub(super) fn pg_description(reading: &Reading<'_>) -> Vec<Row> {
     there.collect()
 }
 
-pub(super) fn pg_attrdef(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_attrdef(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.catalog.tables() {
         for column in table.visible_columns() {
@@ -459,7 +461,7 @@ pub(super) fn pg_attrdef(reading: &Reading<'_>) -> Vec<Row> {
     rows
 }
 
-pub(super) fn pg_tables(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_tables(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for listed in objects::all(reading.catalog) {
         let (has_indexes, has_triggers) = match &listed {
@@ -486,7 +488,7 @@ pub(super) fn pg_tables(reading: &Reading<'_>) -> Vec<Row> {
 }
 
 /// The rows of the system's views are computed, so that they have no definition in SQL.
-pub(super) fn pg_views(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_views(reading: &Reading<'_>) -> Vec<Row> {
     let system = definitions::all().iter().filter(|relation| relation.is_view);
     let system =
         system.map(|relation| vec![text(relation.schema.name), text(relation.name), text(owner_name(reading.catalog, relation.oid)), NULL]);
@@ -498,7 +500,7 @@ pub(super) fn pg_views(reading: &Reading<'_>) -> Vec<Row> {
 }
 
 /// What a view shows is a rule that stands in the place of its rows.
-pub(super) fn pg_rewrite(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_rewrite(reading: &Reading<'_>) -> Vec<Row> {
     let materialized = reading.catalog.tables().filter(|table| table.materialized.is_some()).map(|table| table.oid);
     let row = |view: Oid| {
         let of = [oid(objects::rule_oid(view)), text("_RETURN"), oid(view), text("1"), text("O"), Datum::Bool(true)];
@@ -508,7 +510,7 @@ pub(super) fn pg_rewrite(reading: &Reading<'_>) -> Vec<Row> {
     reading.catalog.views().map(|view| view.oid).chain(materialized).map(row).collect()
 }
 
-pub(super) fn pg_matviews(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_matviews(reading: &Reading<'_>) -> Vec<Row> {
     let materialized = reading.catalog.tables().filter_map(|table| Some((table, table.materialized.as_ref()?)));
     let row = |(table, materialized): (&std::sync::Arc<Table>, &catalog::objects::Materialized)| {
         let definition = view_text::definition(reading.system, &materialized.query, &view_text::column_names(table), false);
@@ -527,7 +529,7 @@ pub(super) fn pg_matviews(reading: &Reading<'_>) -> Vec<Row> {
     materialized.map(row).collect()
 }
 
-pub(super) fn pg_indexes(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_indexes(reading: &Reading<'_>) -> Vec<Row> {
     let row = |index: ListedIndex<'_>| {
         let definition = definition_text::index(reading.system, &index, true, false);
         vec![reading.schema(index.schema), text(&index.table.name), text(index.name), NULL, text(definition)]
@@ -535,28 +537,28 @@ pub(super) fn pg_indexes(reading: &Reading<'_>) -> Vec<Row> {
     objects::indexes(reading.catalog).map(row).collect()
 }
 
-pub(super) fn pg_am(_: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_am(_: &Reading<'_>) -> Vec<Row> {
     ACCESS_METHODS.iter().map(|(method, name, handler, kind)| vec![oid(*method), text(*name), Datum::Oid(*handler), text(*kind)]).collect()
 }
 
 /// Blocks are not counted: there are none.
-pub(super) fn pg_statio_user_tables(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_statio_user_tables(reading: &Reading<'_>) -> Vec<Row> {
     reading.catalog.tables().map(|table| vec![oid(table.oid), reading.schema(table.schema), text(&table.name)]).collect()
 }
 
 /// The schema of types, collations and functions.
-pub(super) fn in_pg_catalog() -> Datum {
+pub(crate) fn in_pg_catalog() -> Datum {
     oid(PG_CATALOG)
 }
 
 /// The keys of an index as pg_index has them: columns, then the bits of each (1: descending, 2: NULLs first).
-pub(super) fn index_keys(index: &ListedIndex<'_>) -> (Datum, Datum) {
+pub(crate) fn index_keys(index: &ListedIndex<'_>) -> (Datum, Datum) {
     let bits = index.columns.iter().map(|c| i16::from(c.descending) | i16::from(c.nulls_first) << 1);
     (int2s(index.attnums()), int2s(bits))
 }
 
 /// The indexes of users' tables. How often they are read is not counted.
-pub(super) fn pg_stat_user_indexes(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_stat_user_indexes(reading: &Reading<'_>) -> Vec<Row> {
     let row = |index: ListedIndex<'_>| {
         let names = [reading.schema(index.schema), text(&index.table.name), text(index.name)];
         [oid(index.table.oid), oid(index.oid)].into_iter().chain(names).collect()

@@ -9,13 +9,14 @@ use common::datum::Datum;
 use common::ids::Oid;
 use common::user_types::{DomainCheck, UserType};
 use schema::built_in::objects::{self, ListedIndex};
-use schema::built_in::pg_type;
+use schema::built_in::{functions, pg_type};
 
-use super::{FALSE, NONE, NULL, Reading, Row, TRUE, count, int2s, oid, relations, text, types};
+use super::{relations, types};
 use crate::context::SystemContext;
 use crate::definition_text;
+use crate::rows::{FALSE, NONE, NULL, Reading, Row, TRUE, count, int2s, oid, text};
 
-pub(super) fn pg_index(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_index(reading: &Reading<'_>) -> Vec<Row> {
     objects::indexes(reading.catalog).map(|index| index_row(reading.system, &index)).collect()
 }
 
@@ -53,7 +54,7 @@ fn index_row(system: &SystemContext, index: &ListedIndex<'_>) -> Row {
     ]
 }
 
-pub(super) fn pg_constraint(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_constraint(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.catalog.tables() {
         rows.extend(table.checks.iter().map(|check| check_row(table, check)));
@@ -67,7 +68,7 @@ pub(super) fn pg_constraint(reading: &Reading<'_>) -> Vec<Row> {
 }
 
 /// The oids of all constraints but those that are relations too.
-pub(super) fn all(state: &CatalogState) -> HashSet<Oid> {
+pub(crate) fn all(state: &CatalogState) -> HashSet<Oid> {
     let of_table = |table: &Arc<Table>| -> Vec<Oid> {
         let checks = table.checks.iter().map(|check| check.oid);
         checks.chain(table.uniques.iter().map(|unique| unique.oid)).chain(table.foreign_keys.iter().map(|key| key.oid)).collect()
@@ -83,7 +84,7 @@ fn domain_row(ty: &UserType, check: &DomainCheck) -> Row {
 }
 
 /// The index that enforces a unique constraint.
-pub(super) fn enforcing_index(unique: &UniqueConstraint) -> Oid {
+pub(crate) fn enforcing_index(unique: &UniqueConstraint) -> Oid {
     match unique.enforced_by {
         Enforcement::TableKey => unique.oid,
         Enforcement::Index(index) => index,
@@ -138,12 +139,10 @@ fn foreign_key_row(state: &CatalogState, table: &Table, key: &ForeignKey) -> Row
     let pairs = key.columns.iter().zip(&key.referenced_columns);
     let types: Vec<_> = pairs.filter_map(|(from, to)| Some((column(Some(table), from)?, column(parent.as_deref(), to)?))).collect();
     // Where no operator compares the two types, the referencing value is cast.
-    let mixed = types
-        .iter()
-        .map(|(from, to)| schema::built_in::functions::equality(*to, *from).or_else(|| schema::built_in::functions::equality(*to, *to)));
+    let mixed = types.iter().map(|(from, to)| functions::equality(*to, *from).or_else(|| functions::equality(*to, *to)));
     row[20] = operators(mixed);
-    row[21] = operators(types.iter().map(|(_, to)| schema::built_in::functions::equality(*to, *to)));
-    row[22] = operators(types.iter().map(|(from, _)| schema::built_in::functions::equality(*from, *from)));
+    row[21] = operators(types.iter().map(|(_, to)| functions::equality(*to, *to)));
+    row[22] = operators(types.iter().map(|(from, _)| functions::equality(*from, *from)));
     if !key.set_columns.is_empty() {
         row[23] = int2s(key.set_columns.iter().copied());
     }
@@ -193,7 +192,7 @@ fn constraint_row(
 }
 
 /// The columns that a check names, found by its words: the text is the only form that is kept.
-pub(super) fn columns_of(table: &Table, check: &Check) -> Vec<i16> {
+pub(crate) fn columns_of(table: &Table, check: &Check) -> Vec<i16> {
     let tokens = sqlparser::tokenizer::Tokenizer::new(&sqlparser::dialect::PostgreSqlDialect {}, &check.expression).tokenize();
     let mut columns = Vec::new();
     for token in tokens.unwrap_or_default() {

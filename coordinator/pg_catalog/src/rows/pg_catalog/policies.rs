@@ -10,8 +10,8 @@ use common::ids::Oid;
 use schema::built_in::objects;
 use types::quoting::quote_ident;
 
-use super::{NULL, Reading, Row, oid, text};
 use crate::roles::role_name;
+use crate::rows::{NULL, Reading, Row, oid, text};
 use crate::view_text;
 
 /// A condition as SQL writes it: that of the query which is kept of it.
@@ -59,7 +59,7 @@ fn without_prefix(condition: &str, prefix: &str) -> String {
     out
 }
 
-pub(super) fn pg_policy(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_policy(reading: &Reading<'_>) -> Vec<Row> {
     let row = |policy: &Arc<Policy>| {
         let roles = policy.roles.iter().map(|role| oid(*role)).collect();
         vec![
@@ -76,7 +76,7 @@ pub(super) fn pg_policy(reading: &Reading<'_>) -> Vec<Row> {
     reading.catalog.policies().map(row).collect()
 }
 
-pub(super) fn pg_policies(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_policies(reading: &Reading<'_>) -> Vec<Row> {
     let role = |role: &Oid| if *role == PUBLIC { text("public") } else { text(role_name(reading.catalog, *role).unwrap_or_default()) };
     let row = |policy: &Arc<Policy>| {
         let (name, schema) = objects::by_oid(reading.catalog, policy.table)?;

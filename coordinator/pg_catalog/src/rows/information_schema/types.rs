@@ -1,4 +1,4 @@
-//! The information schema: domains, the columns of types of rows, and what functions take and answer.
+//! Domains, the columns of types of rows, and what functions take and answer.
 
 use std::sync::Arc;
 
@@ -10,10 +10,10 @@ use common::types::SqlType;
 use common::user_types::{Domain, UserType};
 use schema::privileges::allowed;
 
-use super::schema_columns::{beneath_domain, collation, data_type, dimensions, udt_name, user_schema};
-use super::schema_relations::is_own;
-use super::{NULL, Reading, Row, text, yes_or_no};
+use super::columns::{beneath_domain, collation, data_type, dimensions, udt_name, user_schema};
+use super::relations::is_own;
 use crate::definition_text;
+use crate::rows::{NULL, Reading, Row, text, yes_or_no};
 
 fn all_domains<'a>(reading: &Reading<'a>) -> impl Iterator<Item = (&'a UserType, &'a Domain)> {
     reading.catalog.all_user_types().filter_map(|ty| Some((&**ty, ty.domain()?)))
@@ -38,7 +38,7 @@ fn numbers(ty: SqlType) -> [Datum; 6] {
     [precision, radix, scale, datetime, interval, NULL]
 }
 
-pub(super) fn domains(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn domains(reading: &Reading<'_>) -> Vec<Row> {
     let row = |(ty, domain): (&UserType, &Domain)| {
         let base = domain.base;
         let name = if base.is_array { base.without_typmod().display_name() } else { data_type(base) };
@@ -56,7 +56,7 @@ pub(super) fn domains(reading: &Reading<'_>) -> Vec<Row> {
     all_domains(reading).map(row).collect()
 }
 
-pub(super) fn domain_constraints(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn domain_constraints(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for (ty, domain) in all_domains(reading) {
         for check in &domain.checks {
@@ -71,7 +71,7 @@ pub(super) fn domain_constraints(reading: &Reading<'_>) -> Vec<Row> {
     rows
 }
 
-pub(super) fn domain_udt_usage(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn domain_udt_usage(reading: &Reading<'_>) -> Vec<Row> {
     let row = |(ty, domain): (&UserType, &Domain)| {
         let mut row = type_names(reading, domain.base.without_alias()).to_vec();
         row.extend([reading.database(), reading.schema(ty.schema), text(&*ty.name)]);
@@ -81,7 +81,7 @@ pub(super) fn domain_udt_usage(reading: &Reading<'_>) -> Vec<Row> {
 }
 
 /// The columns of the types of rows that users made.
-pub(super) fn attributes(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn attributes(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for ty in reading.catalog.all_user_types() {
         let Some(of_rows) = ty.rows() else { continue };
@@ -104,7 +104,7 @@ pub(super) fn attributes(reading: &Reading<'_>) -> Vec<Row> {
     rows
 }
 
-pub(super) fn user_defined_types(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn user_defined_types(reading: &Reading<'_>) -> Vec<Row> {
     let of_rows = reading.catalog.all_user_types().filter(|ty| ty.rows().is_some());
     let row =
         |ty: &Arc<UserType>| vec![reading.database(), reading.schema(ty.schema), text(&*ty.name), text("STRUCTURED"), yes_or_no(true)];
@@ -132,7 +132,7 @@ fn described(reading: &Reading<'_>, ty: &RoutineType) -> (Datum, [Datum; 3]) {
     }
 }
 
-pub(super) fn routines(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn routines(reading: &Reading<'_>) -> Vec<Row> {
     let row = |routine: &Arc<Routine>| {
         let is_function = routine.kind == RoutineKind::Function;
         let mut row = specific(reading, routine).to_vec();
@@ -161,7 +161,7 @@ pub(super) fn routines(reading: &Reading<'_>) -> Vec<Row> {
     routines_of(reading).map(row).collect()
 }
 
-pub(super) fn parameters(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn parameters(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for routine in routines_of(reading) {
         for (at, argument) in routine.arguments.iter().enumerate() {

@@ -5,11 +5,13 @@ use schema::built_in::functions::{CASTS, FUNCTIONS, Function, OPERATORS, WELL_FO
 use schema::built_in::lookup::INTERNAL_LANGUAGE;
 
 use super::relations::in_pg_catalog;
-use super::{FALSE, NONE, NULL, Reading, Row, count, oid, text, user_operators};
+use super::user_operators;
 use crate::roles::OWNER_OID;
+use crate::rows::pg_catalog::routines;
+use crate::rows::{FALSE, NONE, NULL, Reading, Row, count, oid, text};
 
 pub(crate) fn pg_proc(reading: &Reading<'_>) -> Vec<Row> {
-    FUNCTIONS.iter().map(function_row).chain(super::routines::pg_proc(reading)).collect()
+    FUNCTIONS.iter().map(function_row).chain(routines::pg_proc(reading)).collect()
 }
 
 fn function_row(f: &Function) -> Row {
@@ -44,7 +46,7 @@ fn function_row(f: &Function) -> Row {
 }
 
 /// Aggregates are not made of functions here, so that only what kind they are can be told.
-pub(super) fn pg_aggregate(reading: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_aggregate(reading: &Reading<'_>) -> Vec<Row> {
     let aggregates = FUNCTIONS.iter().filter(|f| f.kind == "a");
     let row = |f: &Function| {
         let ordered = matches!(f.name, "mode" | "percentile_cont" | "percentile_disc");
@@ -55,7 +57,7 @@ pub(super) fn pg_aggregate(reading: &Reading<'_>) -> Vec<Row> {
         row.extend([FALSE, FALSE, text("r"), text("r"), NONE, NONE, Datum::Int4(0), NONE, Datum::Int4(0)]);
         row
     };
-    aggregates.map(row).chain(super::routines::pg_aggregate(reading)).collect()
+    aggregates.map(row).chain(routines::pg_aggregate(reading)).collect()
 }
 
 pub(crate) fn pg_operator(reading: &Reading<'_>) -> Vec<Row> {

@@ -1,0 +1,130 @@
+//! INSERT of one row.
+
+use std::sync::Arc;
+
+use common::datum::Datum;
+use common::error::Report;
+use common::ids::Oid;
+use common::types::{Scalar, SqlType};
+use datafusion::common::Column;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::logical_expr::Expr;
+use query::row_expression::RowExpression;
+use schema::privileges;
+use schema::target_table::TargetTable;
+use schema::write_set::WriteSet;
+use sql::bound::BoundInsert;
+
+use crate::point::expression::{Here, PointExpression};
+use crate::point::planner::Planner;
+use crate::point::{PointPlan, done};
+use crate::prepared::Prepared;
+use crate::result::StatementResult;
+use crate::session::SessionState;
+use crate::volatility::is_immutable;
+use crate::write::insert::RowIds;
+use crate::write::returning::Returning;
+
+/// The function that asks a sequence.
+const NEXTVAL: &str = "nextval";
+
+/// `INSERT … VALUES (one row)`.
+pub struct PointInsert {
+    pub(super) target: Arc<TargetTable>,
+    values: Vec<PointValue>,
+    returning: Option<Returning>,
+}
+
+/// The value of a column of a new row.
+enum PointValue {
+    Expression(PointExpression),
+    /// The next value of a sequence, and what becomes of it: `t.0` is the value.
+    Next {
+        sequence: Oid,
+        then: RowExpression,
+    },
+}
+
+impl Planner<'_> {
+    pub(super) fn insert(&self, insert: &BoundInsert) -> Result<Option<PointPlan>, Report> {
+        let (Some([row]), None) = (insert.rows.as_deref(), &insert.on_conflict) else { return Ok(None) };
+        let Some(target) = self.view.target_table(insert.target, self.settings)? else { return Ok(None) };
+        if target.table.is_divided() {
+            return Ok(None);
+        }
+        let types = target.visible_types();
+        let mut values = Vec::with_capacity(row.len());
+        for (expr, ty) in row.iter().zip(&types) {
+            let value = match PointExpression::plan(expr, &[], self.parameters, *ty, self.settings)? {
+                Some(expression) => PointValue::Expression(expression),
+                None => match self.next_value(expr, *ty)? {
+                    Some(next) => next,
+                    None => return Ok(None),
+                },
+            };
+            values.push(value);
+        }
+        let Ok(returning) = self.returning(insert.returning.as_ref(), &types)? else { return Ok(None) };
+        Ok(Some(PointPlan::Insert(PointInsert { target, values, returning })))
+    }
+
+    /// An expression that asks one sequence once, and is immutable but for that.
+    fn next_value(&self, expr: &Expr, ty: SqlType) -> Result<Option<PointValue>, Report> {
+        let mut sequences = Vec::new();
+        let replaced = expr.clone().transform_down(|e| {
+            let Expr::ScalarFunction(call) = &e else { return Ok(Transformed::no(e)) };
+            if call.func.name() != NEXTVAL {
+                return Ok(Transformed::no(e));
+            }
+            sequences.extend(call.args.first().cloned());
+            Ok(Transformed::new(Expr::Column(Column::new(Some("t"), "0")), true, TreeNodeRecursion::Jump))
+        });
+        let replaced = replaced.map_err(|e| query::errors::report(&e))?.data;
+        let ([sequence], true) = (sequences.as_slice(), is_immutable(&replaced)) else { return Ok(None) };
+        let regclass = Scalar::Regclass.into();
+        let Ok(sequence) = RowExpression::compile(sequence, &[], &[], regclass, self.settings) else { return Ok(None) };
+        let Ok(Datum::Oid(sequence)) = sequence.evaluate(&[], &[]) else { return Ok(None) };
+        // Who may not use it is told so on the way of all other statements.
+        if !privileges::may_take_values(self.view.state(), self.settings.role, Oid(sequence)) {
+            return Ok(None);
+        }
+        let then = RowExpression::compile(&replaced, &[("t", &[Scalar::Int8.into()])], self.parameters, ty, self.settings)?;
+        Ok(Some(PointValue::Next { sequence: Oid(sequence), then }))
+    }
+}
+
+impl PointInsert {
+    pub(super) async fn execute(
+        &self,
+        session: &mut SessionState,
+        prepared: &Prepared,
+        parameters: &[Datum],
+    ) -> Result<Option<StatementResult>, Report> {
+        let mut visible = Vec::with_capacity(self.values.len());
+        let mut sequences = None;
+        for value in &self.values {
+            visible.push(match value {
+                PointValue::Expression(expression) => expression.evaluate(&Here::new(session, &prepared.view), &[], parameters)?,
+                PointValue::Next { sequence, then } => {
+                    let reader = sequences.get_or_insert_with(|| session.sequence_reader(prepared.view.state()));
+                    let next = Datum::Int8(reader.next(*sequence).await?);
+                    then.evaluate(&[&[next]], parameters)?
+                }
+            });
+        }
+        self.target.generate(&mut visible)?;
+        self.target.check(&visible, session.settings.format())?;
+        let returned = self.returning.as_ref().map(|r| r.row(&visible, &[], parameters)).transpose()?;
+        let (key, stored) = RowIds::default().stored(session, &self.target, visible).await?;
+        let mut writes = WriteSet::default();
+        self.target.add_insert(&mut writes, key, &stored)?;
+        let wait = session.lock_wait();
+        let refusal = session.write(self.target.version, &mut writes, wait).await?;
+        if let Some(refusal) = refusal {
+            let state = session.state();
+            let report = self.target.duplicate_error(&refusal, &state, session.settings.format());
+            return Err(report.unwrap_or_else(|| Report::internal("a new row was refused as changed")));
+        }
+        Ok(Some(done("INSERT 0 1".to_owned(), prepared, self.returning.is_some(), returned)))
+    }
+}

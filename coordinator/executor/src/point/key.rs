@@ -1,0 +1,104 @@
+//! The key of a point statement: recognised in WHERE, encoded for each execution, and read at its owner.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::types::{Scalar, SqlType};
+use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
+use query::row_expression::RowExpression;
+use rpc::worker_api::{FoundRow, GetRequest};
+use schema::target_table::TargetTable;
+
+use crate::point::planner::Planner;
+use crate::session::SessionState;
+
+/// The key of the row, and what else must hold.
+pub(super) struct PointKey {
+    pub(super) target: Arc<TargetTable>,
+    /// One expression for each key column.
+    key: Vec<RowExpression>,
+    /// The whole WHERE condition, unless the key says it all.
+    pub(super) residual: Option<RowExpression>,
+}
+
+/// Whether the encoded key loses nothing of a type, so that equal keys are equal values.
+pub(crate) fn is_lossless(ty: SqlType) -> bool {
+    !matches!(ty.scalar, Scalar::Numeric | Scalar::Jsonb | Scalar::Bpchar | Scalar::Interval | Scalar::Float4 | Scalar::Float8)
+}
+
+/// `t.<visible> = value` or the other way round, the value without columns.
+pub(crate) fn equals_column(conjunct: &Expr, visible: usize) -> Option<&Expr> {
+    let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = conjunct else { return None };
+    let is_column = |e: &Expr| matches!(e, Expr::Column(c) if c.name.parse() == Ok(visible));
+    let value = match (is_column(left), is_column(right)) {
+        (true, false) => right,
+        (false, true) => left,
+        _ => return None,
+    };
+    value.column_refs().is_empty().then_some(value)
+}
+
+impl Planner<'_> {
+    pub(super) fn key(&self, target: &Arc<TargetTable>, filter: Option<&Expr>) -> Result<Option<PointKey>, Report> {
+        let Some(filter) = filter else { return Ok(None) };
+        let conjuncts = split_conjunction(filter);
+        let mut key = Vec::with_capacity(target.key_places.len());
+        let mut used = 0;
+        for &stored in &target.key_places {
+            let Some(visible) = target.visible.iter().position(|&at| at == stored) else { return Ok(None) };
+            let ty = target.row_types[stored];
+            if !is_lossless(ty) {
+                return Ok(None);
+            }
+            let Some(value) = conjuncts.iter().find_map(|c| equals_column(c, visible)) else { return Ok(None) };
+            let Some(value) = self.compile(value, &[], ty)? else { return Ok(None) };
+            key.push(value);
+            used += 1;
+        }
+        let residual = if used == conjuncts.len() {
+            None
+        } else {
+            match self.filter(filter, target)? {
+                Some(residual) => Some(residual),
+                None => return Ok(None),
+            }
+        };
+        Ok(Some(PointKey { target: Arc::clone(target), key, residual }))
+    }
+}
+
+impl PointKey {
+    /// The encoded key; `None` when a part of it is NULL: then no row matches.
+    pub(super) fn encode(&self, parameters: &[Datum]) -> Result<Option<Bytes>, Report> {
+        let mut values = Vec::with_capacity(self.key.len());
+        for part in &self.key {
+            let value = part.evaluate(&[], parameters)?;
+            if value.is_null() {
+                return Ok(None);
+            }
+            values.push(value);
+        }
+        let mut key = Vec::with_capacity(24);
+        self.target.table.partitioning.key.encode(&values, &mut key).map_err(|e| e.report())?;
+        Ok(Some(key.into()))
+    }
+
+    /// The row, as the block's snapshot or the newest state has it.
+    pub(super) async fn read(&self, session: &SessionState, key: Bytes) -> Result<Option<FoundRow>, Report> {
+        let target = &self.target;
+        let (worker, partition) = target.destination().route(&key);
+        if let Some(reads) = session.transaction.reads() {
+            reads.add_key(worker, partition, target.table.storage, &key);
+        }
+        let context = session.reading(target.version, session.transaction.read_at()).at_worker(worker);
+        let request = GetRequest { context, relation: target.table.storage, partition, keys: vec![key] };
+        Ok(session.coordinator.worker(worker)?.get(request).await?.pop().flatten())
+    }
+
+    pub(super) fn accepts(&self, visible: &[Datum], parameters: &[Datum]) -> Result<bool, Report> {
+        self.residual.as_ref().map_or(Ok(true), |residual| residual.holds(&[visible], parameters))
+    }
+}

@@ -1,0 +1,106 @@
+//! SELECT of one row by its key.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use common::datum::Datum;
+use common::error::Report;
+use common::types::SqlType;
+use query::row_expression::RowExpression;
+use schema::target_table::TargetTable;
+use sql::bound::SimpleSelect;
+
+use crate::point::PointPlan;
+use crate::point::key::PointKey;
+use crate::point::planner::Planner;
+use crate::prepared::Prepared;
+use crate::result::{Rows, RowsTag, StatementResult, StoredRows};
+use crate::session::SessionState;
+
+/// `SELECT … WHERE key = …`.
+pub struct PointSelect {
+    pub(super) key: PointKey,
+    outputs: Outputs,
+}
+
+/// What a query shows of a stored row.
+pub(crate) enum Outputs {
+    /// All outputs are columns: places in the stored row.
+    Stored(Arc<[usize]>),
+    Computed(Vec<RowExpression>),
+}
+
+impl Planner<'_> {
+    pub(super) fn select(&self, select: &SimpleSelect, types: &[SqlType]) -> Result<Option<PointPlan>, Report> {
+        if select.limit.is_some() || select.offset.is_some() {
+            return Ok(None);
+        }
+        let Some(target) = self.target(select.relation)? else { return Ok(None) };
+        let Some(key) = self.key(&target, select.filter.as_ref())? else { return Ok(None) };
+        let outputs = self.outputs(&target, select, types)?;
+        Ok(outputs.map(|outputs| PointPlan::Select(PointSelect { key, outputs })))
+    }
+
+    /// What a query of these types shows; `None` when that depends on more than the row and the parameters.
+    pub(crate) fn outputs(&self, target: &TargetTable, select: &SimpleSelect, types: &[SqlType]) -> Result<Option<Outputs>, Report> {
+        let visible = target.visible_types();
+        let mut computed = Vec::with_capacity(select.outputs.len());
+        for (expr, ty) in select.outputs.iter().zip(types) {
+            let Some(output) = self.compile(expr, &visible, *ty)? else { return Ok(None) };
+            computed.push(output);
+        }
+        let stored: Option<Arc<[usize]>> = computed
+            .iter()
+            .map(|e| {
+                let at = target.visible[e.as_column()?];
+                (target.row_types[at] == e.ty()).then_some(at)
+            })
+            .collect();
+        Ok(Some(stored.map_or(Outputs::Computed(computed), Outputs::Stored)))
+    }
+}
+
+impl PointSelect {
+    pub(super) async fn execute(
+        &self,
+        session: &mut SessionState,
+        prepared: &Prepared,
+        parameters: &[Datum],
+    ) -> Result<Option<StatementResult>, Report> {
+        let mut found = None;
+        if let Some(key) = self.key.encode(parameters)? {
+            found = self.key.read(session, key).await?;
+        }
+        let target = &self.key.target;
+        if let (Some(row), Some(_)) = (&found, &self.key.residual)
+            && !self.key.accepts(&target.visible_of(&target.decode(&row.row)?), parameters)?
+        {
+            found = None;
+        }
+        let rows = self.outputs.rows(target, found.into_iter().map(|found| found.row).collect(), parameters)?;
+        Ok(Some(StatementResult::Rows { columns: Arc::clone(prepared.columns()), rows, tag: RowsTag::Select }))
+    }
+}
+
+impl Outputs {
+    /// The result's rows, of stored ones.
+    pub(crate) fn rows(&self, target: &TargetTable, found: Vec<Bytes>, parameters: &[Datum]) -> Result<Rows, Report> {
+        let outputs = match self {
+            Self::Stored(outputs) => {
+                return Ok(Rows::Stored(StoredRows {
+                    types: Arc::clone(&target.row_types),
+                    missing: Arc::clone(&target.missing),
+                    outputs: Arc::clone(outputs),
+                    rows: found,
+                }));
+            }
+            Self::Computed(outputs) => outputs,
+        };
+        let mut rows = Vec::with_capacity(found.len());
+        for row in found {
+            let visible = target.visible_of(&target.decode(&row)?);
+            rows.push(outputs.iter().map(|output| output.evaluate(&[&visible], parameters)).collect::<Result<_, _>>()?);
+        }
+        Ok(Rows::Values(rows))
+    }
+}

@@ -1,0 +1,32 @@
+//! What one statement records about the rows that it writes, for constraints and triggers.
+
+use std::collections::{HashMap, HashSet};
+
+use bytes::Bytes;
+use common::datum::Datum;
+use common::ids::Oid;
+use schema::write_set::RowEvent;
+
+/// The records of the running statement. A function that it calls starts with an empty one.
+#[derive(Default)]
+pub struct StatementState {
+    /// The rows that it wrote, as far as foreign keys and triggers must know of them.
+    pub row_events: Vec<RowEvent>,
+    /// The referenced rows that it has found.
+    pub found_keys: FoundKeys,
+    /// The columns that it assigns, for UPDATE OF triggers.
+    pub assigned: Assigned,
+    /// The rows that it has changed, for transition tables.
+    pub changed_rows: ChangedRows,
+    /// Set by TRUNCATE and table rewrites: no row is looked at for foreign keys or triggers.
+    pub ignores_row_events: bool,
+}
+
+/// What a statement has found of rows that it references; they are locked.
+pub type FoundKeys = HashSet<(Oid, Bytes)>;
+
+/// The rows that a statement has changed, before and after, by table and event: for triggers that read them as tables.
+pub type ChangedRows = HashMap<(Oid, &'static str), (Vec<Vec<Datum>>, Vec<Vec<Datum>>)>;
+
+/// The columns that a statement assigns, by table: UPDATE OF asks for them.
+pub type Assigned = HashMap<Oid, Vec<i16>>;

@@ -1,0 +1,100 @@
+//! The entry point of kernels: visibility of objects, the functions of `call`, the functions that wait for other nodes, and user-defined ones.
+
+use async_trait::async_trait;
+use catalog::privileges::Members;
+use catalog::roles::SIGNAL_BACKEND;
+use catalog::state::CatalogState;
+use common::datum::Datum;
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use common::types::Scalar;
+use functions::context::CatalogLookup;
+use rpc::coordinator_api::{SessionEnd, SessionInfo};
+use schema::built_in::{self, pg_type};
+use txn::coordinator::Coordinator;
+use txn::exported_snapshots;
+
+use crate::call;
+use crate::context::SystemContext;
+use crate::rows::pg_catalog::locks;
+
+#[async_trait]
+impl CatalogLookup for SystemContext {
+    fn is_visible(&self, kind: Scalar, oid: u32) -> Option<bool> {
+        let oid = Oid(oid);
+        match kind {
+            Scalar::Regclass => self.is_relation_visible(oid),
+            Scalar::Regtype => match pg_type::by_oid(oid) {
+                Some(_) => Some(true),
+                None => self.is_user_type_visible(oid),
+            },
+            Scalar::Regproc => match self.catalog.routine(oid) {
+                Some(routine) => Some(self.is_in_search_path(routine.schema)),
+                None => built_in::functions::name(oid).map(|_| true),
+            },
+            _ => None,
+        }
+    }
+
+    fn call(&self, name: &str, args: &[Datum]) -> Result<Datum, Report> {
+        call::call(self, name, args)
+    }
+
+    async fn ask(&self, name: &str, args: &[Datum]) -> Result<Datum, Report> {
+        let Some((coordinator, session)) = self.coordinator.as_ref().zip(self.locks.as_ref()) else {
+            return Err(Report::unsupported(format!("function {name}()")));
+        };
+        match (name, args) {
+            ("pg_blocking_pids", [Datum::Int4(pid)]) => Ok(locks::blocking_pids(coordinator, *pid).await),
+            ("pg_export_snapshot", []) if let Some(connected) = &self.connected => {
+                exported_snapshots::export(coordinator, connected, self.exporter.as_ref()).await.map(Datum::Text)
+            }
+            ("pg_cancel_backend", [Datum::Int4(pid)]) => self.end_session(coordinator, *pid, SessionEnd::Statement).await,
+            ("pg_terminate_backend", [Datum::Int4(pid), ..]) => self.end_session(coordinator, *pid, SessionEnd::Connection).await,
+            _ => session.call(name, args, self.wait).await,
+        }
+    }
+
+    fn run_routine(&self, invocation: functions::routines::Invocation, rows: Vec<Vec<Datum>>) -> Result<Vec<Datum>, Report> {
+        let caller = self.caller.lock().clone();
+        let missing = || Report::unsupported("a call of a function of this kind in this place");
+        caller.ok_or_else(missing)?.call(invocation, rows)
+    }
+}
+
+impl SystemContext {
+    /// Ends a session's statement, or the session, in the whole cluster.
+    async fn end_session(&self, coordinator: &Coordinator, pid: i32, end: SessionEnd) -> Result<Datum, Report> {
+        let sessions = coordinator.all_sessions().await;
+        let session = sessions.iter().find(|session| session.pid == pid);
+        session.map_or(Ok(()), |session| may_end(&self.catalog, self.settings.role, session, end))?;
+        let found = coordinator.end_any_session(pid, end).await;
+        // A statement that ends itself goes no further: it returns no row and commits nothing.
+        match end {
+            _ if pid != self.settings.backend_pid => Ok(Datum::Bool(found)),
+            SessionEnd::Connection => Err(Report::new(SqlState::ADMIN_SHUTDOWN, "terminating connection due to administrator command")),
+            SessionEnd::Statement => Err(Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request")),
+        }
+    }
+}
+
+/// 42501 for a session that the current role may not end, nor what it does.
+fn may_end(state: &CatalogState, role: Oid, session: &SessionInfo, end: SessionEnd) -> Result<(), Report> {
+    let refused = |message: &str| Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+    let is_statement = matches!(end, SessionEnd::Statement);
+    let other = state.role_named(&session.user).map(|role| role.oid);
+    if other.is_none_or(|other| state.is_superuser(other)) && !state.is_superuser(role) {
+        return refused(match is_statement {
+            true => "must be a superuser to cancel superuser query",
+            false => "must be a superuser to terminate superuser process",
+        });
+    }
+    if other.is_none_or(|other| state.has_rights_of(role, other)) || state.has_rights_of(role, SIGNAL_BACKEND) {
+        return Ok(());
+    }
+    refused(match is_statement {
+        true => "must be a member of the role whose query is being canceled or member of pg_signal_backend",
+        false => "must be a member of the role whose process is being terminated or member of pg_signal_backend",
+    })
+}

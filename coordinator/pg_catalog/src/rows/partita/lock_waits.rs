@@ -1,0 +1,40 @@
+//! The sessions that wait for locks, and those that block them.
+
+use std::collections::BTreeSet;
+
+use common::datum::Datum;
+use common::ids::WorkerId;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use rpc::locks::{LockTarget, LockWaiter};
+
+use crate::rows::pg_catalog::locks::{all_waits, lock_type, relation};
+use crate::rows::{NULL, Reading, Row, big, text};
+
+/// `partita.lock_waits`: who waits for whom, and where.
+pub(crate) fn lock_waits(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
+    async move {
+        let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
+        let mut waits = all_waits(coordinator).await;
+        waits.sort_by_key(|(worker, wait)| (wait.owner, *worker, wait.ticket));
+        let row = |(worker, wait): (WorkerId, LockWaiter)| {
+            let kind = if matches!(wait.target, LockTarget::Row(_)) { "row" } else { lock_type(wait.target) };
+            let table = match wait.target {
+                LockTarget::Row(table) | LockTarget::Table(table) => relation(reading.catalog, table),
+                LockTarget::Advisory(_) => NULL,
+            };
+            let blockers: BTreeSet<i32> = wait.blockers.iter().map(|blocker| blocker.session).collect();
+            vec![
+                Datum::Int4(wait.owner.session),
+                Datum::Array(blockers.into_iter().map(Datum::Int4).collect()),
+                Datum::Int8(i64::from(worker.0)),
+                text(kind),
+                table,
+                text(wait.mode.name()),
+                big(wait.waited_ms),
+            ]
+        };
+        waits.into_iter().map(row).collect()
+    }
+    .boxed()
+}

@@ -1,0 +1,90 @@
+//! The relations of `pg_catalog`: [`source`] maps a name to the function that computes its rows, and each file has one family of them.
+
+pub(crate) mod activity;
+pub(crate) mod constraints;
+pub(crate) mod databases;
+pub(crate) mod dependencies;
+pub(crate) mod functions;
+pub(crate) mod locks;
+pub(crate) mod policies;
+pub(crate) mod relations;
+pub(crate) mod roles;
+pub(crate) mod routines;
+pub(crate) mod sequences;
+pub(crate) mod statistics;
+pub(crate) mod triggers;
+pub(crate) mod types;
+pub(crate) mod user_operators;
+
+use crate::rows::RowSource;
+
+/// The source of the rows of the relation with this name.
+pub(crate) fn source(name: &str) -> RowSource {
+    RowSource::Computed(match name {
+        "pg_namespace" => relations::pg_namespace,
+        "pg_class" => relations::pg_class,
+        "pg_attribute" => relations::pg_attribute,
+        "pg_attrdef" => relations::pg_attrdef,
+        "pg_inherits" => relations::pg_inherits,
+        "pg_partitioned_table" => relations::pg_partitioned_table,
+        "pg_tables" => relations::pg_tables,
+        "pg_matviews" => relations::pg_matviews,
+        "pg_views" => relations::pg_views,
+        "pg_indexes" => relations::pg_indexes,
+        "pg_statistic_ext" => statistics::pg_statistic_ext,
+        "pg_rewrite" => relations::pg_rewrite,
+        "pg_stat_all_indexes" | "pg_stat_user_indexes" | "pg_statio_all_indexes" | "pg_statio_user_indexes" => {
+            relations::pg_stat_user_indexes
+        }
+        "pg_am" => relations::pg_am,
+        "pg_index" => constraints::pg_index,
+        "pg_constraint" => constraints::pg_constraint,
+        "pg_depend" => dependencies::pg_depend,
+        "pg_trigger" => triggers::pg_trigger,
+        "pg_type" => types::pg_type,
+        "pg_enum" => types::pg_enum,
+        "pg_range" => types::pg_range,
+        "pg_collation" => types::pg_collation,
+        "pg_opfamily" => types::pg_opfamily,
+        "pg_opclass" => types::pg_opclass,
+        "pg_language" => types::pg_language,
+        "pg_proc" => functions::pg_proc,
+        "pg_aggregate" => functions::pg_aggregate,
+        "pg_operator" => functions::pg_operator,
+        "pg_cast" => functions::pg_cast,
+        "pg_authid" => roles::pg_authid,
+        "pg_roles" => roles::pg_roles,
+        "pg_user" => roles::pg_user,
+        "pg_shadow" => roles::pg_shadow,
+        "pg_group" => roles::pg_group,
+        "pg_policy" => policies::pg_policy,
+        "pg_policies" => policies::pg_policies,
+        "pg_auth_members" => roles::pg_auth_members,
+        "pg_db_role_setting" => roles::pg_db_role_setting,
+        "pg_default_acl" => roles::pg_default_acl,
+        "pg_init_privs" => relations::pg_init_privs,
+        "pg_database" => databases::pg_database,
+        "pg_shdescription" => databases::pg_shdescription,
+        "pg_stat_database" => return RowSource::Asked(databases::pg_stat_database),
+        "pg_tablespace" => roles::pg_tablespace,
+        "pg_settings" => activity::pg_settings,
+        "pg_cursors" => activity::pg_cursors,
+        "pg_prepared_statements" => activity::pg_prepared_statements,
+        "pg_available_extensions" => activity::pg_available_extensions,
+        "pg_extension" => activity::pg_extension,
+        "pg_stat_activity" => return RowSource::Asked(activity::pg_stat_activity),
+        "pg_stat_ssl" => return RowSource::Asked(activity::pg_stat_ssl),
+        "pg_stat_gssapi" => return RowSource::Asked(activity::pg_stat_gssapi),
+        "pg_stat_archiver" => activity::pg_stat_archiver,
+        "pg_stat_bgwriter" | "pg_stat_wal" => activity::uncounted,
+        "pg_locks" => return RowSource::Asked(locks::pg_locks),
+        "pg_timezone_abbrevs" => activity::pg_timezone_abbrevs,
+        "pg_timezone_names" => activity::pg_timezone_names,
+        "pg_description" => relations::pg_description,
+        "pg_sequence" => sequences::pg_sequence,
+        "pg_sequences" => return RowSource::Asked(sequences::pg_sequences),
+        "pg_stat_all_tables" | "pg_stat_user_tables" => return RowSource::Asked(statistics::pg_stat_user_tables),
+        "pg_statio_all_tables" | "pg_statio_user_tables" => relations::pg_statio_user_tables,
+        _ => return RowSource::Empty,
+    })
+}
