@@ -1,0 +1,21 @@
+//! From a table or index as written to its catalog objects, for CREATE TABLE, ALTER TABLE and CREATE INDEX alike.
+//!
+//! A `draft` collects the columns and constraints of a statement, including those from `like` and `of_type`. The `table_builder` then assigns
+//! ids, names, keys and partitions.
+//!
+//! | file | contents |
+//! | --- | --- |
+//! | `foreign_key` | resolving FOREIGN KEY constraints |
+//! | `storage_parameters`, `split_points` | partitioning as given in `WITH (…)`; the bounds of the initial partitions |
+//! | `partition_key` | the key of a declaratively partitioned table |
+//! | `ignored_options` | PostgreSQL's storage and planner options, which are checked and have no effect |
+
+pub(crate) mod draft;
+pub(crate) mod foreign_key;
+pub(crate) mod ignored_options;
+pub(crate) mod like;
+pub(crate) mod of_type;
+pub(crate) mod partition_key;
+mod split_points;
+pub(crate) mod storage_parameters;
+pub(crate) mod table_builder;

@@ -1,0 +1,112 @@
+//! The point path: a statement that binds the whole key of one row never builds a plan. One message goes to the row's owner.
+//!
+//! A template is made once for each prepared statement ([`PointPlan::plan`]); running it evaluates the key, routes it, and calls the owner:
+//!
+//! - SELECT: one [`WorkerApi::get`](rpc::worker_api::WorkerApi::get) of the newest committed state (outside a block); stored columns go to the wire
+//!   as they are.
+//! - INSERT of one row: one commit with `Precondition::Absent`.
+//! - UPDATE and DELETE: a lock, which answers the newest row, then a commit: no re-check is needed, the row cannot change in between.
+//!
+//! What is not as simple as that (ON CONFLICT, RETURNING of expressions over several tables, volatile functions) gives no template, and the
+//! general path takes it.
+//!
+//! `select`, `insert` and `change` each build and run one kind of template, with `planner`, `key` and `expression`. `partitioned` picks the partition of a
+//! declaratively partitioned table first, and `range` reads a few neighbouring rows.
+
+mod change;
+mod expression;
+mod insert;
+mod key;
+mod partitioned;
+mod planner;
+pub(crate) mod range;
+mod select;
+
+use std::sync::Arc;
+
+use common::datum::Datum;
+use common::error::Report;
+use common::types::SqlType;
+use functions::context::SessionSettings;
+use schema::schema_view::SchemaView;
+use schema::target_table::TargetTable;
+use sql::bound::{Bound, BoundStatement};
+
+use crate::point::change::PointChange;
+use crate::point::insert::PointInsert;
+use crate::point::partitioned::PointInPartition;
+use crate::point::planner::Planner;
+use crate::point::select::PointSelect;
+use crate::prepared::Prepared;
+use crate::result::{Rows, RowsTag, StatementResult};
+use crate::session::SessionState;
+
+/// A statement that touches one row by its key.
+pub enum PointPlan {
+    Select(PointSelect),
+    Insert(PointInsert),
+    Change(PointChange),
+    InPartition(PointInPartition),
+}
+
+impl PointPlan {
+    /// The template of a bound statement, if it has that shape.
+    pub fn plan(bound: &Bound, view: &Arc<SchemaView>, settings: &SessionSettings) -> Result<Option<Self>, Report> {
+        let planner = Planner { view, settings, parameters: &bound.parameters, partition: None };
+        if partitioned::concerns(&bound.statement) {
+            return Ok(PointInPartition::plan(&planner, bound)?.map(Self::InPartition));
+        }
+        planner.statement(&bound.statement)
+    }
+
+    /// Runs it; `None` when the general path must take this execution (a key value that is NULL, say).
+    pub async fn execute(
+        &self,
+        session: &mut SessionState,
+        prepared: &Arc<Prepared>,
+        parameters: &[Datum],
+    ) -> Result<Option<StatementResult>, Report> {
+        match self {
+            Self::Select(select) => select.execute(session, prepared, parameters).await,
+            Self::Insert(insert) => insert.execute(session, prepared, parameters).await,
+            Self::Change(change) => change.execute(session, prepared, parameters).await,
+            Self::InPartition(statement) => statement.execute(session, prepared, parameters).await,
+        }
+    }
+
+    /// The table, for EXPLAIN; `None` when the values decide which table it is.
+    pub fn target(&self) -> Option<&Arc<TargetTable>> {
+        match self {
+            Self::Select(select) => Some(&select.key.target),
+            Self::Insert(insert) => Some(&insert.target),
+            Self::Change(change) => Some(&change.key.target),
+            Self::InPartition(_) => None,
+        }
+    }
+}
+
+impl Planner<'_> {
+    /// The template of a statement on one table.
+    pub(crate) fn statement(&self, statement: &BoundStatement) -> Result<Option<PointPlan>, Report> {
+        match statement {
+            BoundStatement::Query { simple: Some(select), query } => {
+                let types: Vec<SqlType> = query.columns.iter().map(|c| c.ty).collect();
+                self.select(select, &types)
+            }
+            BoundStatement::Insert(insert) => self.insert(insert),
+            BoundStatement::Update(update) => self.update(update),
+            BoundStatement::Delete(delete) => self.delete(delete),
+            _ => Ok(None),
+        }
+    }
+}
+
+/// The result of a statement that wrote at most one row.
+fn done(tag: String, prepared: &Prepared, has_returning: bool, row: Option<Vec<Datum>>) -> StatementResult {
+    if has_returning {
+        let rows = Rows::Values(row.into_iter().collect());
+        StatementResult::Rows { columns: Arc::clone(prepared.columns()), rows, tag: RowsTag::Fixed(tag) }
+    } else {
+        StatementResult::Command(tag)
+    }
+}

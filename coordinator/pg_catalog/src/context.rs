@@ -1,0 +1,253 @@
+//! What the system views and the functions that read the catalog know of the session, and how it resolves names of relations and types.
+
+use std::any::Any;
+use std::sync::{Arc, OnceLock};
+
+use catalog::state::CatalogState;
+use common::error::{Report, SqlError};
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use common::user_types::UserType;
+use datafusion::logical_expr::LogicalPlan;
+use executor::cursors::Cursors;
+use executor::routine_calls::Caller;
+use executor::session::SessionState;
+use executor::session::prepared_statements::PreparedStatements;
+use functions::context::SessionSettings;
+use query::context::StatementContext;
+use rpc::locks::LockWait;
+use schema::built_in::{lookup, objects};
+use schema::names;
+use schema::schema_view::{SchemaView, SystemCatalog};
+use schema::settings::Settings;
+use schema::settings::scope::SetByFunction;
+use txn::advisory_locks::SessionLocks;
+use txn::coordinator::{ConnectedSession, Coordinator};
+use txn::exported_snapshots::Exporter;
+use txn::pending_notifications::Pending;
+use txn::sequences::{SequenceMemory, SequenceReader};
+use txn::transaction_numbers::TransactionNumbers;
+use types::quoting::quote_ident;
+
+use crate::sizes::{self, Asked, Sizes};
+
+/// A session's view of the catalog while one statement runs.
+pub(crate) struct SystemContext {
+    pub(super) catalog: Arc<CatalogState>,
+    system_catalog: &'static dyn SystemCatalog,
+    /// `catalog` as binding sees it, once a definition is written.
+    schema_view: OnceLock<SchemaView>,
+    pub(super) settings: SessionSettings,
+    pub(super) parameters: Settings,
+    /// The transaction must not write.
+    pub(super) read_only: bool,
+    /// What `set_config` sets; see [`SessionState::set_by_functions`].
+    pub(super) set_by_functions: Arc<parking_lot::Mutex<Vec<SetByFunction>>>,
+    /// None in a test that has no cluster.
+    pub(super) coordinator: Option<Arc<Coordinator>>,
+    pub(super) sequences: Arc<SequenceMemory>,
+    pub(super) numbers: Arc<TransactionNumbers>,
+    /// Whether the open transaction has written rows.
+    pub(super) has_written: bool,
+    /// What `pg_export_snapshot` exports.
+    pub(super) exporter: Option<Exporter>,
+    /// The session as others see it; none in a test.
+    pub(super) connected: Option<Arc<ConnectedSession>>,
+    pub(super) cursors: Arc<Cursors>,
+    pub(super) prepared: PreparedStatements,
+    /// What was asked of the workers before the statement's plan, for functions such as `pg_relation_size`.
+    pub(super) sizes: OnceLock<Sizes>,
+    /// What the session notifies.
+    pub(super) notifications: Arc<Pending>,
+    /// The session's advisory locks, and how it waits for more of them.
+    pub(super) locks: Option<Arc<SessionLocks>>,
+    pub(super) wait: LockWait,
+    /// Who runs the functions of the statement's plan that users made.
+    pub(crate) caller: parking_lot::Mutex<Option<Caller>>,
+}
+
+impl SystemContext {
+    /// The context of a statement that was bound against `view`.
+    pub(crate) fn new(session: &SessionState, view: &SchemaView, system_catalog: &'static dyn SystemCatalog) -> Self {
+        Self {
+            catalog: Arc::clone(view.state()),
+            system_catalog,
+            schema_view: OnceLock::new(),
+            settings: session.expression_settings(),
+            parameters: session.shown_settings(),
+            read_only: session.modes().read_only,
+            set_by_functions: Arc::clone(&session.set_by_functions),
+            coordinator: Some(Arc::clone(&session.coordinator)),
+            sequences: Arc::clone(&session.sequences),
+            numbers: Arc::clone(&session.numbers),
+            has_written: !session.transaction.voters().is_empty(),
+            exporter: session.transaction.exporter(),
+            connected: Some(Arc::clone(&session.connected)),
+            cursors: Arc::clone(&session.cursors),
+            prepared: session.prepared.clone(),
+            sizes: OnceLock::new(),
+            notifications: Arc::clone(&session.notifications),
+            locks: Some(Arc::clone(&session.locks)),
+            wait: session.lock_wait(),
+            caller: parking_lot::Mutex::default(),
+        }
+    }
+
+    /// The context of a session without a cluster.
+    #[cfg(test)]
+    pub(super) fn alone(
+        catalog: Arc<CatalogState>,
+        settings: SessionSettings,
+        parameters: Settings,
+        system_catalog: &'static dyn SystemCatalog,
+    ) -> Self {
+        let sequences = Arc::default();
+        Self {
+            catalog,
+            system_catalog,
+            schema_view: OnceLock::new(),
+            settings,
+            parameters,
+            read_only: false,
+            set_by_functions: Arc::default(),
+            coordinator: None,
+            sequences,
+            numbers: Arc::default(),
+            has_written: false,
+            exporter: None,
+            connected: None,
+            cursors: Arc::default(),
+            prepared: PreparedStatements::default(),
+            sizes: OnceLock::new(),
+            notifications: Arc::default(),
+            locks: None,
+            wait: LockWait::FOREVER,
+            caller: parking_lot::Mutex::default(),
+        }
+    }
+
+    /// The context of a statement whose plan is being built.
+    pub(super) fn of(statement: &StatementContext) -> Option<&Self> {
+        (statement.lookup.as_deref()? as &dyn Any).downcast_ref()
+    }
+
+    /// What must be asked of the workers before a plan is optimised: the sizes of partitions, if the plan has a function that tells them. Kernels
+    /// cannot wait.
+    pub(crate) async fn prepare(plan: &LogicalPlan, statement: &StatementContext) {
+        let Some(context) = Self::of(statement) else { return };
+        let Some(coordinator) = &context.coordinator else { return };
+        if let Some(asked) = sizes::are_asked_for(plan) {
+            let all = coordinator.cache.current();
+            let state = if asked == Asked::Databases { &all } else { &context.catalog };
+            let sizes = Sizes::ask(state, &coordinator.directory).await;
+            // It is set at most once for each statement.
+            let _ = context.sizes.set(sizes);
+        }
+    }
+
+    /// The text of the statement that runs.
+    pub(super) fn query(&self) -> Option<String> {
+        self.connected.as_ref().map(|connected| connected.activity.lock().query.to_string())
+    }
+
+    pub(super) fn schema_view(&self) -> &SchemaView {
+        self.schema_view.get_or_init(|| SchemaView::new(Arc::clone(&self.catalog), self.system_catalog))
+    }
+
+    /// The sequences as the statement sees them.
+    pub(super) fn sequence_reader(&self) -> Result<SequenceReader, Report> {
+        let coordinator = self.coordinator.as_ref().ok_or_else(|| Report::internal("sequences are asked outside of a coordinator"))?;
+        Ok(SequenceReader { coordinator: Arc::clone(coordinator), memory: Arc::clone(&self.sequences), state: Arc::clone(&self.catalog) })
+    }
+
+    /// The schemas that unqualified names are looked up in: pg_catalog comes first unless it is named.
+    pub(super) fn search_path(&self) -> Vec<&str> {
+        self.settings.relation_schemas().collect()
+    }
+
+    fn relation_in(&self, schema: &str, name: &str) -> Option<Oid> {
+        self.catalog.relation_named(schema, name).or_else(|| lookup::oid_of(&self.catalog, schema, name))
+    }
+
+    /// The relation that a name means.
+    pub(super) fn relation_by_name(&self, text: &str) -> Result<Option<Oid>, Report> {
+        let parts = names::split(text)?;
+        Ok(match parts.as_slice() {
+            [name] => self.search_path().into_iter().find_map(|schema| self.relation_in(schema, name)),
+            [schema, name] => self.relation_in(self.settings.schema_meant(schema), name),
+            [database, schema, name] if *database == *self.settings.database => self.relation_in(self.settings.schema_meant(schema), name),
+            [_, _, _] => {
+                let message = format!("cross-database references are not implemented: \"{}\"", parts.join("."));
+                return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+            _ => {
+                let message = format!("improper relation name (too many dotted names): {}", parts.join("."));
+                return Err(Report::new(SqlState::SYNTAX_ERROR, message));
+            }
+        })
+    }
+
+    /// Whether a bare name finds the relation; `None` when there is no such relation.
+    pub(super) fn is_relation_visible(&self, oid: Oid) -> Option<bool> {
+        let (name, _) = objects::by_oid(&self.catalog, oid)?;
+        Some(self.search_path().into_iter().find_map(|schema| self.relation_in(schema, &name)) == Some(oid))
+    }
+
+    /// The type that a text names as SQL does; or one that no value here has, by its name in pg_type.
+    pub(super) fn type_by_name(&self, text: &str) -> Result<Option<Oid>, Report> {
+        if text.trim().is_empty() {
+            return Err(Report::new(SqlState::SYNTAX_ERROR, format!("invalid type name \"{text}\"")));
+        }
+        let written = sql::parse::parse_type(text).map_err(|error| Report { position: None, ..error })?;
+        match sql::bind::type_name::sql_type(&written, &self.settings).map_err(|error| error.report()) {
+            Ok(ty) => Ok(Some(ty.oid())),
+            Err(error) if matches!(error.sqlstate, SqlState::UNDEFINED_OBJECT | SqlState::FEATURE_NOT_SUPPORTED) => {
+                Ok(lookup::own_type_named(text.trim().trim_start_matches("pg_catalog.").trim_matches('"')))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// A type that a user made, by its oid or by its array's; whether it is the array's.
+    fn user_type(&self, oid: Oid) -> Option<(&Arc<UserType>, bool)> {
+        self.catalog.user_types().by_either_oid(oid)
+    }
+
+    pub(super) fn is_in_search_path(&self, schema: Oid) -> bool {
+        self.settings.search_path.iter().any(|name| self.catalog.schema_named(name).is_some_and(|found| found.oid == schema))
+    }
+
+    pub(super) fn is_user_type_visible(&self, oid: Oid) -> Option<bool> {
+        let (ty, _) = self.user_type(oid)?;
+        let found = self.catalog.user_types().found(&self.settings.search_path, &ty.name);
+        Some(found.is_some_and(|found| found.oid == ty.oid))
+    }
+
+    /// The name of a type that a user made, as `format_type` prints it.
+    pub(super) fn user_type_name(&self, oid: Oid) -> Option<String> {
+        let (ty, is_array) = self.user_type(oid)?;
+        let mut name = if self.is_user_type_visible(oid)? {
+            quote_ident(&ty.name)
+        } else {
+            names::qualified(objects::schema_name(&self.catalog, ty.schema)?, &ty.name)
+        };
+        if is_array {
+            name.push_str("[]");
+        }
+        Some(name)
+    }
+
+    pub(super) fn relation_name(&self, oid: Oid) -> Option<String> {
+        let (name, schema) = objects::by_oid(&self.catalog, oid)?;
+        if self.is_relation_visible(oid)? {
+            return Some(quote_ident(&name));
+        }
+        Some(names::qualified(objects::schema_name(&self.catalog, schema)?, &name))
+    }
+}
+
+impl std::fmt::Debug for SystemContext {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SystemContext").field("catalog_version", &self.catalog.version()).finish_non_exhaustive()
+    }
+}

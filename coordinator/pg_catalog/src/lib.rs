@@ -1,0 +1,34 @@
+//! The system relations of `pg_catalog`, `information_schema` and `partita`, and the functions that read the catalog or the session.
+//!
+//! The names, oids and columns of the relations are in `schema::built_in`. From the top:
+//!
+//! - [`host`]: the only public module. It implements the traits through which `schema` and `executor` call this crate.
+//! - `provider` and `sequence_row`: a system relation or a sequence as a table in a plan.
+//! - `catalog_lookup` and `object_names`: what kernels call. `call` has the functions by name, such as `pg_get_indexdef` and `nextval`.
+//! - `rows`: one function for the rows of each relation, in one folder for each schema.
+//! - `definition_text`, `view_text`, `routine_text`, `partition_constraint` and `signatures`: objects as SQL text.
+//! - `context`: `SystemContext`, one statement's view of its session. `roles`: role names and access lists. `sizes`: partition sizes from the workers.
+//!
+//! Invariants:
+//!
+//! - No rows are stored: they are computed when a scan is planned, from the statement's own catalog state.
+//! - A relation without a row function is empty, because no object of its kind exists here.
+//! - Built-in objects have PostgreSQL's oids.
+
+mod call;
+mod catalog_lookup;
+mod context;
+mod definition_text;
+pub mod host;
+mod object_names;
+mod partition_constraint;
+mod provider;
+mod roles;
+mod routine_text;
+mod rows;
+mod sequence_row;
+mod signatures;
+mod sizes;
+#[cfg(test)]
+mod tests;
+mod view_text;

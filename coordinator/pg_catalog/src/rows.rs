@@ -1,0 +1,88 @@
+//! The rows of the system relations: one folder for each schema, and here the types and value constructors that they share.
+//!
+//! A row has its values in the order of the relation's columns; those that are missing at the end are NULL.
+
+pub(crate) mod information_schema;
+pub(crate) mod partita;
+pub(crate) mod pg_catalog;
+
+use std::sync::Arc;
+
+use catalog::state::CatalogState;
+use common::datum::Datum;
+use common::ids::Oid;
+use futures::future::BoxFuture;
+use schema::built_in::objects;
+
+use crate::context::SystemContext;
+use crate::sizes::Sizes;
+
+/// A row.
+pub(super) type Row = Vec<Datum>;
+
+/// What rows are computed from.
+#[derive(Clone, Copy)]
+pub(super) struct Reading<'a> {
+    pub(super) catalog: &'a Arc<CatalogState>,
+    pub(super) system: &'a SystemContext,
+}
+
+impl<'a> Reading<'a> {
+    /// A schema's name as a value.
+    fn schema(&self, oid: Oid) -> Datum {
+        objects::schema_name(self.catalog, oid).map_or(Datum::Null, text)
+    }
+
+    /// The session's database: the catalog of the information schema.
+    fn database(&self) -> Datum {
+        text(&*self.system.settings.database)
+    }
+
+    /// The sizes of all partitions, asked now.
+    async fn sizes(self) -> Sizes {
+        match &self.system.coordinator {
+            Some(coordinator) => Sizes::ask(self.catalog, &coordinator.directory).await,
+            None => Sizes::default(),
+        }
+    }
+}
+
+/// Where a relation's rows come from.
+#[derive(Clone, Copy)]
+pub(super) enum RowSource {
+    /// Nothing of the kind exists here.
+    Empty,
+    Computed(fn(&Reading<'_>) -> Vec<Row>),
+    /// The workers are asked.
+    Asked(for<'a> fn(Reading<'a>) -> BoxFuture<'a, Vec<Row>>),
+}
+
+fn text(value: impl Into<String>) -> Datum {
+    Datum::Text(value.into())
+}
+
+fn oid(value: Oid) -> Datum {
+    Datum::Oid(value.0)
+}
+
+/// An oid of nothing.
+const NONE: Datum = Datum::Oid(0);
+const TRUE: Datum = Datum::Bool(true);
+const FALSE: Datum = Datum::Bool(false);
+const NULL: Datum = Datum::Null;
+
+fn count(value: usize) -> Datum {
+    Datum::Int2(i16::try_from(value).unwrap_or(i16::MAX))
+}
+
+fn big(value: u64) -> Datum {
+    Datum::Int8(i64::try_from(value).unwrap_or(i64::MAX))
+}
+
+fn yes_or_no(value: bool) -> Datum {
+    text(if value { "YES" } else { "NO" })
+}
+
+fn int2s(values: impl Iterator<Item = i16>) -> Datum {
+    Datum::Array(values.map(Datum::Int2).collect())
+}

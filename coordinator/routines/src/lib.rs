@@ -1,0 +1,39 @@
+//! User-defined code: functions, procedures, aggregates and trigger functions in SQL and PL/pgSQL, and DO.
+//!
+//! The crate `plpgsql` parses a body once. It becomes an `Instance`, whose variables have types and whose SQL fragments are bound when they first run. An
+//! `Interpreter` runs it in the calling session, in the transaction that is open there.
+//!
+//! | file | contents |
+//! | --- | --- |
+//! | [`programs`] | a session's compiled functions; the executor's entry point |
+//! | `call`, `trigger`, [`inline`] | functions and procedures; trigger functions; DO |
+//! | `aggregates` | user-defined aggregates, as generated PL/pgSQL |
+//! | `instance`, `names`, `slots` | the types of variables, their names in SQL, and their values |
+//! | `interpreter` | statements |
+//! | `blocks`, `loops`, `cursors`, `messages`, `returned` | blocks with exception handlers; loops; cursors; RAISE and ASSERT; RETURN |
+//! | `evaluate` | SQL expressions and statements inside a body |
+//! | `conversion`, `domains` | assignment casts; domain checks of arguments and results |
+//!
+//! Invariants:
+//!
+//! - A compiled function is used only with the catalog version that it was compiled for.
+//! - The locks in `Programs` are never held while a function is compiled or run, because functions call each other.
+//! - Call depth is limited (`executor::session::call_stack`), and the stack grows on demand.
+
+mod aggregates;
+mod blocks;
+mod call;
+mod conversion;
+mod cursors;
+mod domains;
+mod evaluate;
+pub mod inline;
+mod instance;
+mod interpreter;
+mod loops;
+mod messages;
+mod names;
+pub mod programs;
+mod returned;
+mod slots;
+mod trigger;
