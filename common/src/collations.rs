@@ -73,7 +73,7 @@ struct BuiltIn {
 static BUILT_IN: LazyLock<BuiltIn> = LazyLock::new(|| {
     let by_bytes = [(100, "default"), (950, "C"), (951, "POSIX"), (12340, "ucs_basic"), (12341, "C.utf8")];
     let by_bytes = by_bytes.into_iter().map(|(oid, name)| (oid, name.to_owned(), None));
-    let locales = include_str!("icu_locales.txt").split_whitespace();
+    let locales = include_str!("collations/icu_locales.txt").split_whitespace();
     let by_rules = (FIRST_LOCALE_OID..).zip(locales).map(|(oid, tag)| (oid, format!("{tag}-x-icu"), Some(tag.to_owned())));
     let define = |(oid, name, locale): (u32, String, _)| {
         let is_ascii = matches!(name.as_str(), "C" | "POSIX" | "ucs_basic");
