@@ -8,8 +8,7 @@ use serde::Deserialize;
 use crate::arguments::{
     Arguments, Auth, CatalogArguments, ClientArguments, Command, CommonArguments, CoordinatorArguments, StartArguments, WorkerArguments,
 };
-use crate::error::{ServerError, plain};
-use crate::listeners::clients::invalid;
+use crate::error::{ServerError, invalid, plain};
 
 const DATA: &str = "partita-data";
 const LISTEN: &str = "127.0.0.1:5432";

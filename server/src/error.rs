@@ -83,3 +83,8 @@ fn in_one_line(report: &Report) -> String {
     };
     whole.replace('\n', " ")
 }
+
+/// A setting that cannot be used.
+pub(crate) fn invalid(setting: &str, cause: &str) -> ServerError {
+    ServerError::part(format!("cannot use {setting}"))(Report::new(SqlState::INVALID_PARAMETER_VALUE, cause))
+}

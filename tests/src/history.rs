@@ -24,6 +24,7 @@
 //! [`run`] and [`wide`] make histories with real clients. Where money moves between accounts while the lists grow, [`Operation::Total`] is what a statement found in
 //! all accounts together.
 
+pub mod anomaly;
 pub mod chaos;
 pub mod check;
 mod dependencies;

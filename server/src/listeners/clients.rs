@@ -4,8 +4,6 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use common::error::Report;
-use common::sqlstate::SqlState;
 use coordinator::coordinator::Coordinator;
 use coordinator::wire::{Access, Listeners, Policy, Tls, TlsFiles, superuser_has_password};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -13,7 +11,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{self, ClientSettings};
-use crate::error::ServerError;
+use crate::error::{ServerError, invalid};
 use crate::listeners::unix_sockets::{self, SocketFile};
 use crate::listeners::{self, Bound};
 
@@ -91,11 +89,6 @@ fn check_client_certificates(policy: &Policy, tls: Option<&TlsFiles>) -> Result<
         return Err(invalid("hba", "a rule asks for client certificates, which needs --tls-cert, --tls-key and --tls-client-ca"));
     }
     Ok(())
-}
-
-/// A setting that cannot be used.
-pub(crate) fn invalid(setting: &str, cause: &str) -> ServerError {
-    ServerError::part(format!("cannot use {setting}"))(Report::new(SqlState::INVALID_PARAMETER_VALUE, cause))
 }
 
 /// What SIGHUP reads again.

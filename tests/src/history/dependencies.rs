@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::check::{Anomaly, Kind};
+use super::anomaly::{Anomaly, Kind};
 use super::graph::{Edge, Graph};
 use super::{History, Level, Operation, Outcome, Transaction};
 
