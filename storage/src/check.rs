@@ -10,13 +10,13 @@ use std::sync::Arc;
 use common::ids::{GroupId, LogPosition};
 
 use crate::base::BaseFiles;
-use crate::checkpoint::CheckpointState;
-use crate::directory::{self, Format, Identity};
+use crate::checkpoint_file::CheckpointState;
+use crate::directory;
+use crate::directory::{Format, Identity};
 use crate::disk::{Disk, ReadOnlyDisk};
 use crate::error::StorageError;
 use crate::log::LogFiles;
 use crate::record::Record;
-use crate::recovery::check_not_ahead;
 use crate::witness::{Mark, Witness};
 
 /// Verifies the directory of a worker that was stopped or killed, in any format that this version opens. Returns what is wrong with it: the first problem
@@ -133,4 +133,13 @@ impl Log<'_> {
         })?;
         Ok(tail.end)
     }
+}
+
+/// Fails if the base at `path` has applied more of the log than there is.
+pub(crate) fn check_not_ahead(path: &Path, applied: LogPosition, log_end: LogPosition) -> Result<(), StorageError> {
+    if applied <= log_end {
+        return Ok(());
+    }
+    let what = format!("it has the log up to position {applied}, but the log ends at {log_end}");
+    Err(StorageError::Foreign { path: path.to_path_buf(), what })
 }

@@ -1,6 +1,7 @@
 //! The engine: a directory with a log and bases, opened by one process at a time.
 //!
-//! The module `directory` lists its files.
+//! The module `directory` lists its files. This folder has the code that works on the engine's shared state: `recovery` builds it at opening,
+//! `checkpoint` flushes the memtables, `compaction` returns disk space, and `background` schedules those two. `options` has the settings.
 //!
 //! One mutex serialises the writing and applying of frames. Durable frames are synced between the two, without that mutex but under one of their own, so
 //! that provisional writes go on meanwhile. Checkpoints run on a thread of the engine's own and hold both mutexes only to freeze the memtables, when
@@ -19,7 +20,6 @@ use common::ids::{GroupId, LogPosition, RelationId, Timestamp, TransactionId, Wo
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 
 use crate::base::BaseFiles;
-use crate::checkpoint::Checkpointer;
 use crate::codec;
 use crate::disk::{DirectoryLock, Disk};
 use crate::error::StorageError;
@@ -32,9 +32,13 @@ use crate::view::{Layers, View};
 use crate::witness::Witness;
 
 mod background;
+mod checkpoint;
+mod compaction;
 mod options;
+mod recovery;
 
 pub(crate) use background::Control;
+use checkpoint::Checkpointer;
 pub use options::EngineOptions;
 
 /// Memtables of less than this part of their limit are not folded before their time.
@@ -174,7 +178,7 @@ pub struct Engine {
 impl Engine {
     /// Opens or makes a data directory, and recovers what the log has.
     pub fn open(options: EngineOptions) -> Result<Arc<Self>, StorageError> {
-        let (shared, recovered) = crate::recovery::open(options)?;
+        let (shared, recovered) = recovery::open(options)?;
         let shared = Arc::new(shared);
         let start = |shared: Arc<Shared>| {
             let path = shared.directory.clone();
@@ -307,6 +311,12 @@ impl Engine {
     /// What the log says about a transaction.
     pub fn transaction_state(&self, id: TransactionId) -> TransactionState {
         self.shared.transactions.state(id)
+    }
+
+    /// Shows readers the outcome of a prepared transaction (its commit timestamp, or `None`) whose [`Record::Decide`] cannot be appended now.
+    /// Nothing durable follows from it: the record is still to be appended.
+    pub fn assume_decided(&self, id: TransactionId, outcome: Option<Timestamp>) {
+        self.shared.transactions.assume_decided(id, outcome);
     }
 
     /// The transactions that were undecided when the engine was opened, by id.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use common::ids::LogPosition;
 
 use crate::base::header;
-use crate::checkpoint::{self, CheckpointState};
+use crate::checkpoint_file::{self, CheckpointState};
 use crate::codec::{self, HEADER, Seal};
 use crate::directory::{Format, encode_record};
 use crate::disk::DiskFile;
@@ -35,7 +35,7 @@ pub fn log_frames(bytes: &[u8]) {
 
 /// Reads the bytes as the file CHECKPOINT, and as its body in each version. What is decoded must survive encoding and decoding.
 pub fn checkpoint(bytes: &[u8]) {
-    let bodies = checkpoint::MAGICS.map(|magic| encode_record(magic, &[], bytes));
+    let bodies = checkpoint_file::MAGICS.map(|magic| encode_record(magic, &[], bytes));
     for state in bodies.iter().map(Vec::as_slice).chain([bytes]).filter_map(CheckpointState::decode) {
         let again = CheckpointState::decode(&state.encode()).expect("what was encoded is decoded");
         assert_eq!((again.position, &again.bases, again.transactions.len()), (state.position, &state.bases, state.transactions.len()));

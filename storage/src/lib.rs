@@ -3,7 +3,8 @@
 //! # The idea
 //!
 //! The log is the truth. A worker's state changes only by [`Engine::append`]: frames go to the log, one `fdatasync` makes all of them durable, and
-//! then they are applied, in order, to their groups' memtables. A checkpoint folds a frozen memtable into the group's redb file in
+//! then they are applied, in order, to their groups' memtables. A frame is atomic, even if it has records of several groups.
+//! A checkpoint folds a frozen memtable into the group's redb file in
 //! large sorted transactions, with the applied log position in the same transaction, and then old segments go. A read merges memtables over base.
 //!
 //! # Keys and versions
@@ -29,10 +30,25 @@
 //! # Damage and lack of space
 //!
 //! Every byte that is read from a file has passed a checksum, and the files vouch for each other's identity and age (see `directory`). A full disk
-//! refuses new rows and nothing else, and the engine resumes by itself (see `space` and `compaction`).
+//! refuses new rows and nothing else, and the engine resumes by itself (see `space` and `engine::compaction`).
+//!
+//! # Map
+//!
+//! | modules | contents |
+//! | --- | --- |
+//! | [`engine`] | the entry point: appends, recovery, checkpoints, compaction |
+//! | [`view`] | reads and scans at a snapshot |
+//! | [`record`], `codec`, `log` | log records, their encoding, and the segment files |
+//! | `memtable`, `key_filter`, `transactions`, `version` | versions and transaction states in memory; the format of a version |
+//! | `base`, `fold` | the redb files, and the flush of a memtable into them |
+//! | [`columns`], `column_cache` | rows as Arrow columns, and the bounded cache of them; only rows are stored on disk |
+//! | `directory`, `checkpoint_file`, `witness` | the directory's identity and the files `FORMAT`, `CHECKPOINT` and `SYNCED` |
+//! | `check`, `migration` | offline verification; upgrade from an older format |
+//! | [`disk`], `space` | file access, with fault injection for tests; accounting of free space |
 //!
 //! All calls block (they are short, scans excepted); nothing here is async.
 
+mod checkpoint_file;
 pub mod columns;
 pub mod disk;
 pub mod engine;
@@ -44,17 +60,14 @@ pub mod view;
 
 mod base;
 mod check;
-mod checkpoint;
 mod codec;
 mod column_cache;
-mod compaction;
 mod directory;
 mod fold;
 mod key_filter;
 mod log;
 mod memtable;
 mod migration;
-mod recovery;
 mod space;
 mod transactions;
 mod version;

@@ -16,7 +16,7 @@ use common::ids::LogPosition;
 
 use crate::base::BaseFiles;
 use crate::check;
-use crate::checkpoint::CheckpointState;
+use crate::checkpoint_file::CheckpointState;
 use crate::codec::Seal;
 use crate::directory::{self, Format, Identity};
 use crate::disk::Disk;

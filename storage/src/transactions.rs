@@ -12,7 +12,6 @@ use std::sync::Arc;
 use common::ids::{LogPosition, Timestamp, TransactionId, WorkerId};
 use parking_lot::RwLock;
 
-use crate::engine::Engine;
 use crate::record::{Record, TransactionState};
 
 const SHARDS: usize = 32;
@@ -135,18 +134,6 @@ pub(crate) struct TransactionTable {
     assumed: RwLock<HashMap<TransactionId, Outcome>>,
 }
 
-impl Engine {
-    /// Shows readers the outcome of a prepared transaction (its commit timestamp, or `None`) whose [`Record::Decide`] cannot be appended now.
-    /// Nothing durable follows from it: the record is still to be appended.
-    pub fn assume_decided(&self, id: TransactionId, outcome: Option<Timestamp>) {
-        let table = &self.shared.transactions;
-        let shard = table.shard(id).read();
-        if shard.get(&id).is_some_and(|entry| matches!(entry.state, State::Prepared { .. })) {
-            table.assumed.write().insert(id, outcome.map_or(Outcome::Absent, Outcome::Committed));
-        }
-    }
-}
-
 impl TransactionTable {
     pub(crate) fn new() -> Self {
         Self { shards: std::array::from_fn(|_| RwLock::default()), assumed: RwLock::default() }
@@ -155,6 +142,14 @@ impl TransactionTable {
     fn shard(&self, id: TransactionId) -> &RwLock<HashMap<TransactionId, Entry>> {
         // Ids are timestamps: their low bits alone may all be equal.
         &self.shards[(id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 59) as usize % SHARDS]
+    }
+
+    /// Shows readers the outcome of a prepared transaction before the log has it. Does nothing for a transaction in any other state.
+    pub(crate) fn assume_decided(&self, id: TransactionId, outcome: Option<Timestamp>) {
+        let shard = self.shard(id).read();
+        if shard.get(&id).is_some_and(|entry| matches!(entry.state, State::Prepared { .. })) {
+            self.assumed.write().insert(id, outcome.map_or(Outcome::Absent, Outcome::Committed));
+        }
     }
 
     /// What tagged versions of that transaction mean, and which of them are void.

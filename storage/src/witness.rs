@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::checkpoint::{self, CheckpointState};
+use crate::checkpoint_file::{self, CheckpointState};
 use crate::directory::{self, decode_record, encode_record};
 use crate::disk::{Disk, DiskFile};
 use crate::error::StorageError;
@@ -116,10 +116,10 @@ impl Witness {
         let (witnessed, stored) = (self.mark().checkpoint, state.number);
         if stored < witnessed {
             let what = format!("it has checkpoint {stored}, but {FILE} has seen checkpoint {witnessed}");
-            return Err(StorageError::outdated(&self.path.with_file_name(checkpoint::FILE), what));
+            return Err(StorageError::outdated(&self.path.with_file_name(checkpoint_file::FILE), what));
         }
         if stored > witnessed + 1 {
-            let what = format!("it has seen checkpoint {witnessed}, but {} has checkpoint {stored}", checkpoint::FILE);
+            let what = format!("it has seen checkpoint {witnessed}, but {} has checkpoint {stored}", checkpoint_file::FILE);
             return Err(StorageError::outdated(&self.path, what));
         }
         Ok(())

@@ -1,7 +1,6 @@
 //! Opening a data directory: whose it is, what the bases have, what the log adds.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
@@ -11,20 +10,22 @@ use common::ids::{GroupId, LogPosition, RelationId, Timestamp, TransactionId};
 use parking_lot::{Condvar, Mutex, RwLock};
 
 use crate::base::{BaseFiles, BaseView, guarded};
-use crate::checkpoint::{CheckpointState, Checkpointer};
+use crate::check::check_not_ahead;
+use crate::checkpoint_file::CheckpointState;
 use crate::column_cache::ColumnCache;
-use crate::directory::{self, Format};
+use crate::directory::Format;
+use crate::engine::checkpoint::Checkpointer;
 use crate::engine::{EngineOptions, Group, RecoveredTransaction, Shared};
 use crate::error::StorageError;
 use crate::log::{LogFiles, LogWriter};
 use crate::memtable::Memtable;
-use crate::migration;
 use crate::record::{Frame, TransactionState};
 use crate::space::Space;
 use crate::transactions::{TransactionTable, Undone};
 use crate::version::{Content, VersionKey};
 use crate::view::Layers;
 use crate::witness::Witness;
+use crate::{directory, migration};
 
 /// The bases of a directory, open.
 struct Opened {
@@ -151,15 +152,6 @@ fn replay(shared: &Shared, from: LogPosition, applied: &[LogPosition]) -> Result
         check_not_ahead(&shared.bases.path(GroupId(number)), *applied, tail.end)?;
     }
     shared.append.lock().resume(tail)
-}
-
-/// Fails if the base at `path` has applied more of the log than there is.
-pub(crate) fn check_not_ahead(path: &Path, applied: LogPosition, log_end: LogPosition) -> Result<(), StorageError> {
-    if applied <= log_end {
-        return Ok(());
-    }
-    let what = format!("it has the log up to position {applied}, but the log ends at {log_end}");
-    Err(StorageError::Foreign { path: path.to_path_buf(), what })
 }
 
 type Keys = BTreeSet<(GroupId, RelationId, Bytes)>;

@@ -1,7 +1,7 @@
 //! Checkpoints: memtables into bases, then the log's old segments go.
 //!
 //! A checkpoint freezes all groups at one log position (everything before it is durable), flushes them one after the other, and then writes the
-//! [file] CHECKPOINT. Recovery begins there. A group whose base is already further (the checkpoint was cut off between groups) skips what it has.
+//! [file](crate::checkpoint_file) CHECKPOINT. Recovery begins there. A group whose base is already further (the checkpoint was cut off between groups) skips what it has.
 //!
 //! A checkpoint that fails leaves its frozen memtables. The next one adds the active memtables to them and has a later position, so that rows which were
 //! dropped, deleted or aborted meanwhile need no disk space.
@@ -13,15 +13,12 @@ use std::sync::{Arc, Weak};
 use common::ids::{GroupId, LogPosition, Timestamp, TransactionId};
 
 use crate::base::{Base, BaseView};
+use crate::checkpoint_file::CheckpointState;
 use crate::engine::{Group, Shared};
 use crate::error::StorageError;
 use crate::fold::{self, Rules};
 use crate::memtable::Memtable;
 use crate::view::Layers;
-
-mod file;
-
-pub(crate) use file::{CheckpointState, FILE, MAGICS};
 
 /// So many decisions are remembered even if nothing needs them any more, for those who ask late.
 const REMEMBERED_DECISIONS: usize = 65_536;

@@ -11,8 +11,8 @@ use std::time::Duration;
 use common::ids::GroupId;
 
 use crate::base::{Base, BaseState, DROPPED, REMOVED};
-use crate::checkpoint::Checkpointer;
 use crate::engine::Shared;
+use crate::engine::checkpoint::Checkpointer;
 use crate::error::StorageError;
 use crate::fold::{self, Rules};
 use crate::memtable::Dropped;
