@@ -11,12 +11,11 @@ use imbl::ordmap::DiffItem;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::collection::{Collection, Difference, Key};
-use crate::contents::Contents;
 use crate::error::CatalogError;
-use crate::state::{CatalogState, Dropped};
-use crate::terms::Indexed;
-use crate::{databases, shadow};
+use crate::state::collection::{Collection, Difference, Key};
+use crate::state::contents::Contents;
+use crate::state::terms::Indexed;
+use crate::state::{CatalogState, Dropped, databases, pending};
 
 /// What leads from one state to another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -55,7 +54,7 @@ impl CatalogState {
         if contents.databases.is_empty() {
             databases::add_first(&mut contents);
         }
-        shadow::mark_listed(&mut contents);
+        pending::mark_listed(&mut contents);
         Ok(Self::from_contents(contents))
     }
 
@@ -187,8 +186,8 @@ fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::changes::Change;
     use crate::objects::Schema;
+    use crate::state::changes::Change;
 
     fn with_entry(key: &str, value: &impl Serialize) -> Result<CatalogState, CatalogError> {
         let mut snapshot = CatalogState::new().snapshot();
@@ -199,7 +198,7 @@ mod tests {
     #[test]
     fn a_delta_holds_what_changed_and_applies_to_its_own_version_only() {
         let first = CatalogState::new();
-        let schema = Schema { oid: Oid(16_384), name: "mine".to_owned(), owner: None, database: databases::POSTGRES };
+        let schema = Schema { oid: Oid(16_384), name: "mine".to_owned(), owner: None, database: crate::objects::databases::POSTGRES };
         let second = first.apply(&[Change::CreateSchema(schema)], Timestamp(7)).unwrap();
         let delta = second.delta_from(&first);
         assert_eq!(delta.entries.iter().map(|entry| entry.key.as_str()).collect::<Vec<_>>(), ["schema/16384"]);
@@ -211,7 +210,7 @@ mod tests {
     #[test]
     fn positional_values_are_read() {
         let state = with_entry("schema/16384", &(16_384, "old")).unwrap();
-        assert_eq!(state.schema_named("old").unwrap().database, databases::POSTGRES);
+        assert_eq!(state.schema_named("old").unwrap().database, crate::objects::databases::POSTGRES);
         let state = with_entry("dropped/7", &(7, 3)).unwrap();
         let dropped = Dropped { version: CatalogVersion(3), at: Timestamp::MIN, epoch: None };
         assert_eq!(state.dropped_since(CatalogVersion(0)).collect::<Vec<_>>(), [(RelationId(7), dropped)]);

@@ -10,10 +10,10 @@ use common::ids::Oid;
 use common::user_types::Lookup;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::contents::Contents;
-use crate::partitions::PartitionBound;
+use crate::objects::declarative_partitions::PartitionBound;
 use crate::state::CatalogState;
-use crate::terms::Term;
+use crate::state::contents::Contents;
+use crate::state::terms::Term;
 
 /// The lookups of one binding, and their outcome.
 #[derive(Debug)]

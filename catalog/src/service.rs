@@ -26,14 +26,15 @@ use tokio::sync::watch;
 use tokio_stream::wrappers::WatchStream;
 
 use self::horizon::{Horizon, SNAPSHOT_SILENCE};
+
 pub use self::workers::holds_partitions;
 use self::workers::{Nodes, WORKER_SILENCE};
-use crate::changes::{self, Change};
 use crate::error::{CatalogError, Mismatch};
 use crate::objects::{Coordinator, Sequence, SequencePosition};
 use crate::oracle::Oracle;
 use crate::sequences::{self, Stand};
 use crate::state::CatalogState;
+use crate::state::changes::{self, Change};
 use crate::store::{Counter, Store, Stored};
 
 /// A coordinator that is not heard of for this long is forgotten.
@@ -375,7 +376,7 @@ mod tests {
 
     use super::*;
     use crate::objects::{Partition, PartitionMap};
-    use crate::shadow::{Prepared, Shadow, Step};
+    use crate::state::pending::{PendingChanges, Prepared, Step};
 
     #[tokio::test]
     async fn session_numbers_use_up_no_ids() {
@@ -414,7 +415,7 @@ mod tests {
                 partitions: vec![partition],
                 raised_at: Timestamp::MIN,
             };
-            Step::Shadow(Shadow { node: node.to_owned(), maps: vec![map], ..Shadow::default() })
+            Step::Shadow(PendingChanges { node: node.to_owned(), maps: vec![map], ..PendingChanges::default() })
         };
         let take = |id, step| service.change(|_| Ok(vec![Change::OfTransaction(TransactionId(id), step)]));
         let prepared = Prepared { participants: vec![WorkerId(1)], changes: Vec::new() };

@@ -1,6 +1,39 @@
 //! An immutable snapshot of the whole catalog, or of a part of it.
 //!
 //! States share all that they have in common: making the next one costs time and memory in proportion to what changes.
+//!
+//! | modules | contents |
+//! | --- | --- |
+//! | [`changes`], `apply` | what a proposal consists of, and the pure function from a state and changes to the next state |
+//! | `contents`, `collection`, `terms` | the stored part of a state: persistent maps with secondary indexes |
+//! | `derived`, `row_types` | what is computed from the contents |
+//! | `projection` | the part that a session sees: one database, without other transactions' uncommitted objects |
+//! | `lookups` | indexed lookups |
+//! | [`pending`] | schema changes of transactions that have not committed |
+//! | [`databases`], `renumbering` | creating, copying and dropping databases |
+//! | `roles`, `policies`, `statistics`, `temporary` | changes and lookups for these kinds of object |
+//!
+//! Derived data and projections are updated from the difference to the previous state. The same difference is what is stored and sent ([`crate::delta`]).
+//!
+//! A state remembers when a key space was dropped ([`Dropped`]) or its partitions got new epochs, so that a scan with an older snapshot can continue with
+//! its old plan.
+
+pub(crate) mod apply;
+pub mod changes;
+pub(crate) mod collection;
+pub(crate) mod contents;
+pub mod databases;
+pub(crate) mod derived;
+mod lookups;
+pub mod pending;
+mod policies;
+mod projection;
+mod renumbering;
+mod roles;
+mod row_types;
+mod statistics;
+mod temporary;
+pub(crate) mod terms;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -11,15 +44,14 @@ use common::user_types::{UserType, UserTypes};
 use partition::bounds::Bounds;
 use serde::{Deserialize, Serialize};
 
-use crate::contents::Contents;
-use crate::derived::Derived;
+use crate::objects::operators::{Cast, Operator};
+use crate::objects::routines::Routine;
 use crate::objects::{
     Comment, Coordinator, Index, IndexScope, Partition, PartitionMap, Schema, Sequence, Table, View, Worker, WorkerState,
 };
-use crate::operators::{Cast, Operator};
-use crate::routines::Routine;
-use crate::terms::Term;
-use crate::{databases, roles};
+use crate::state::contents::Contents;
+use crate::state::derived::Derived;
+use crate::state::terms::Term;
 
 /// The schema that exists from the beginning, with PostgreSQL's oid for it.
 pub const PUBLIC_SCHEMA: Oid = Oid(2200);
@@ -42,7 +74,7 @@ pub struct CatalogState {
     /// The database whose names it finds.
     own_database: Oid,
     derived: Derived,
-    /// What it is a part of: see [`crate::projection`].
+    /// What it is a part of: see [`crate::state::projection`].
     source: Option<Arc<Contents>>,
 }
 
@@ -50,7 +82,7 @@ impl CatalogState {
     /// The state of a new cluster.
     pub fn new() -> Self {
         let mut contents = Contents { version: CatalogVersion(1), ..Contents::default() };
-        let database = databases::POSTGRES;
+        let database = crate::objects::databases::POSTGRES;
         databases::add_public(&mut contents, Schema { oid: PUBLIC_SCHEMA, name: "public".to_owned(), owner: None, database });
         databases::add_first(&mut contents);
         Self::from_contents(contents)
@@ -58,7 +90,7 @@ impl CatalogState {
 
     pub(crate) fn from_contents(mut contents: Contents) -> Self {
         roles::complete(&mut contents);
-        Self::empty(databases::POSTGRES).successor(contents)
+        Self::empty(crate::objects::databases::POSTGRES).successor(contents)
     }
 
     /// A state without objects, which finds the names of a database.

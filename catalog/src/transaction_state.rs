@@ -1,4 +1,4 @@
-//! The catalog as a transaction with uncommitted schema changes sees it, and what workers must know of these changes ([`crate::shadow`]).
+//! The catalog as a transaction with uncommitted schema changes sees it, and what workers must know of these changes ([`crate::state::pending`]).
 //!
 //! Adding changes costs in proportion to what is added. All of a transaction's changes are applied again only when somebody else has changed
 //! something that may concern them, or when some of them are undone.
@@ -9,15 +9,15 @@ use std::sync::Arc;
 use common::composites::version_of;
 use common::ids::{Oid, RelationId, TransactionId};
 
-use crate::apply::apply_all;
-use crate::changes::Change;
-use crate::collection::Difference;
-use crate::contents::Contents;
 use crate::error::CatalogError;
 use crate::objects::{Index, IndexState, PartitionMap, Table};
-use crate::shadow::{self, PendingTable, Shadow, hidden_name, stand_in};
 use crate::state::CatalogState;
-use crate::terms::Term;
+use crate::state::apply::apply_all;
+use crate::state::changes::Change;
+use crate::state::collection::Difference;
+use crate::state::contents::Contents;
+use crate::state::pending::{self, PendingChanges, PendingTable, hidden_name, stand_in};
+use crate::state::terms::Term;
 
 /// One version of the catalog, without and with a transaction's changes.
 #[derive(Debug)]
@@ -113,31 +113,31 @@ impl TransactionState {
     }
 
     /// What workers must learn when they know the changes of `earlier`, which is based on the same version; `None` for nothing.
-    pub fn shadow_since(&self, earlier: &Self, node: &str) -> Option<Shadow> {
+    pub fn shadow_since(&self, earlier: &Self, node: &str) -> Option<PendingChanges> {
         let (tables, maps) = touched(&earlier.after, &self.after);
         let (old, new) = (earlier.shadow_of(&tables, &maps, node), self.shadow_of(&tables, &maps, node));
         (old != new).then(|| self.in_place_of(new, old.storages(), old.altered.iter().map(|altered| altered.table)))
     }
 
     /// What workers must learn in place of everything that `whole` has of the transaction.
-    pub fn whole_shadow(&self, whole: &CatalogState, node: &str) -> Shadow {
+    pub fn whole_shadow(&self, whole: &CatalogState, node: &str) -> PendingChanges {
         let (tables, maps) = touched(self.before.contents(), &self.after);
-        let storages = shadow::storages_of(whole.contents(), self.transaction).into_iter().collect();
-        let altered = shadow::altered_by(whole.contents(), self.transaction);
+        let storages = pending::storages_of(whole.contents(), self.transaction).into_iter().collect();
+        let altered = pending::altered_by(whole.contents(), self.transaction);
         self.in_place_of(self.shadow_of(&tables, &maps, node), storages, altered.iter().map(|altered| altered.table))
     }
 
     /// A step that first withdraws what was said of some key spaces and tables.
-    fn in_place_of(&self, new: Shadow, left: BTreeSet<RelationId>, tables: impl Iterator<Item = Oid>) -> Shadow {
+    fn in_place_of(&self, new: PendingChanges, left: BTreeSet<RelationId>, tables: impl Iterator<Item = Oid>) -> PendingChanges {
         let altered = tables.map(|table| PendingTable::unchanged(self.transaction, table)).chain(new.altered).collect();
-        Shadow { left, altered, ..new }
+        PendingChanges { left, altered, ..new }
     }
 
     /// What workers must know of some tables with their indexes, and of some more maps.
-    fn shadow_of(&self, tables: &BTreeSet<Oid>, maps: &BTreeSet<RelationId>, node: &str) -> Shadow {
+    fn shadow_of(&self, tables: &BTreeSet<Oid>, maps: &BTreeSet<RelationId>, node: &str) -> PendingChanges {
         let (before, after) = (self.before.contents(), &self.after);
         let is_new = |storage: RelationId| before.table_of_storage(storage).is_none();
-        let mut shadow = Shadow { node: node.to_owned(), ..Shadow::default() };
+        let mut shadow = PendingChanges { node: node.to_owned(), ..PendingChanges::default() };
         let mut storages = maps.clone();
         for table in tables.iter().filter_map(|oid| after.tables.get(oid)) {
             storages.extend(after.indexes_of(table).map(|index| index.storage).chain([table.storage]));

@@ -6,13 +6,13 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use catalog::changes::Change;
-use catalog::databases::{POSTGRES, TEMPLATE1};
 use catalog::delta::{Delta, Entry};
 use catalog::dependencies::Dependencies;
+use catalog::objects::databases::{POSTGRES, TEMPLATE1};
+use catalog::objects::roles::{BOOTSTRAP, ObjectPrivileges};
 use catalog::objects::{Comment, Index, Partition, PartitionMap, Schema, Table};
-use catalog::roles::{BOOTSTRAP, Rights, RoleChange};
-use catalog::shadow::Step;
+use catalog::state::changes::{Change, RoleChange};
+use catalog::state::pending::Step;
 use catalog::state::{CatalogState, PUBLIC_SCHEMA};
 use catalog::transaction_state::TransactionState;
 use common::ids::{CatalogVersion, Epoch, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
@@ -292,7 +292,7 @@ fn a_binding_depends_on_what_it_looked_up() {
     let name = |name: &str| Lookup::Name { schema: "public".to_owned(), name: name.to_owned() };
     let dependencies = Dependencies::new(&state, [name("t20000"), name("t20012")].into(), true);
     let holds = |changes: &[Change]| dependencies.hold_in(&apply(&state, changes));
-    let rights = |oid| Change::from(RoleChange::PutRights(Rights::of_owner(Oid(oid), BOOTSTRAP)));
+    let rights = |oid| Change::from(RoleChange::PutRights(ObjectPrivileges::of_owner(Oid(oid), BOOTSTRAP)));
     let (used, other) = (state.table(Oid(20_000)).unwrap(), state.table(Oid(20_004)).unwrap());
     assert!(holds(&create(20_008)) && holds(&[Change::DropTable(other.oid)]));
     assert!(holds(&[Change::CreateIndex(index(20_008, &other)), rights(20_004), Change::RaiseEpochs(other.storage)]));

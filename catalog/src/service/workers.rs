@@ -7,11 +7,11 @@ use common::ids::WorkerId;
 use rpc::catalog_api::{Heartbeat, RegisterRequest, Registration};
 use rpc::identity::{CatalogPosition, RunId};
 
-use crate::changes::Change;
 use crate::error::{CatalogError, Mismatch};
 use crate::objects::{Worker, WorkerState};
 use crate::service::CatalogService;
 use crate::state::CatalogState;
+use crate::state::changes::Change;
 use crate::store::NodeRecord;
 
 /// A worker that is not heard of for this long is marked down.

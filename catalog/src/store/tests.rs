@@ -8,11 +8,12 @@ use common::user_types::{UserType, UserTypeKind};
 use redb::backends::InMemoryBackend;
 
 use super::*;
-use crate::changes::Change;
 use crate::objects::Schema;
+use crate::state::changes::Change;
 
 fn with_schema(state: &CatalogState, number: u32) -> CatalogState {
-    let schema = Schema { oid: Oid(20_000 + number), name: format!("s{number}"), owner: None, database: crate::databases::POSTGRES };
+    let schema =
+        Schema { oid: Oid(20_000 + number), name: format!("s{number}"), owner: None, database: crate::objects::databases::POSTGRES };
     state.apply(&[Change::CreateSchema(schema)], Timestamp::MIN).unwrap()
 }
 
@@ -49,7 +50,7 @@ fn a_type_comes_back_as_it_was_changed_last() {
         UserType { oid, array_oid, schema: crate::state::PUBLIC_SCHEMA, name: "mood".into(), kind }
     };
     let (store, Stored { state: first, .. }) = Store::open(directory.path()).unwrap();
-    let routine = Change::PutRoutine(Box::new(crate::routines::tests::routine(Oid(16_386), crate::state::PUBLIC_SCHEMA)));
+    let routine = Change::PutRoutine(Box::new(crate::objects::routines::tests::routine(Oid(16_386), crate::state::PUBLIC_SCHEMA)));
     let second = first.apply(&[Change::CreateType(mood(&["sad"])), routine], Timestamp::MIN).unwrap();
     store.save(&first, &second).unwrap();
     let third = second.apply(&[Change::AlterType(mood(&["sad", "ok"]))], Timestamp::MIN).unwrap();

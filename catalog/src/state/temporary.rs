@@ -4,27 +4,11 @@
 //! see that, its next life does it, or the catalog when the coordinator was not heard of for some time.
 
 use common::ids::Oid;
-use serde::{Deserialize, Serialize};
 
-use crate::changes::Change;
+use crate::objects::SchemaOwner;
 use crate::state::CatalogState;
-use crate::terms::Term;
-
-/// The session to which a schema belongs.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct SchemaOwner {
-    /// The coordinator's name.
-    pub node: String,
-    /// The session's number, which no other session of the cluster has.
-    pub session: i32,
-}
-
-/// What the end of a transaction does to a temporary table.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum OnCommit {
-    DeleteRows,
-    Drop,
-}
+use crate::state::changes::Change;
+use crate::state::terms::Term;
 
 impl CatalogState {
     /// Drops all that a temporary schema has. Nothing outside of it depends on these things.
@@ -58,7 +42,7 @@ mod tests {
             oid: Oid(number),
             name: format!("pg_temp_{session}"),
             owner: Some(SchemaOwner { node: "a".to_owned(), session }),
-            database: crate::databases::POSTGRES,
+            database: crate::objects::databases::POSTGRES,
         };
         let changes = [Change::CreateSchema(schema(16_384, 1)), Change::CreateSchema(schema(16_385, 2))];
         let state = CatalogState::new().apply(&changes, Timestamp::MIN).unwrap();

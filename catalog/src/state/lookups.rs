@@ -7,12 +7,12 @@ use common::collations::CollationDefinition;
 use common::ids::{Oid, WorkerId};
 use common::user_types::UserType;
 
+use crate::objects::operators::Operator;
+use crate::objects::policies::Policy;
+use crate::objects::routines::Routine;
 use crate::objects::{Comment, Index, Sequence, Table, View};
-use crate::operators::Operator;
-use crate::policies::Policy;
-use crate::routines::Routine;
 use crate::state::CatalogState;
-use crate::terms::Term;
+use crate::state::terms::Term;
 
 impl Table {
     /// The names of its check, key and foreign key constraints.
@@ -122,6 +122,6 @@ impl CatalogState {
     pub fn changed_routines(&self, old: &Self) -> BTreeSet<Oid> {
         let (old, new) = (old.contents(), self.contents());
         let schemas: Vec<Oid> = new.schemas.changed_keys(&old.schemas).copied().collect();
-        crate::derived::changed_or_within(&old.routines, &new.routines, &schemas)
+        crate::state::derived::changed_or_within(&old.routines, &new.routines, &schemas)
     }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 
-use crate::terms::{Indexed, Term};
+use crate::state::terms::{Indexed, Term};
 
 /// What objects are stored under. The default is the smallest key.
 pub(crate) trait Key: Ord + Clone + Default {}

@@ -1,6 +1,6 @@
 //! What catalog objects are looked up by, besides their keys.
 //!
-//! Each kind of object lists its terms here, and its [`crate::collection::Collection`] indexes them. A term that holds a name holds only its hash,
+//! Each kind of object lists its terms here, and its [`crate::state::collection::Collection`] indexes them. A term that holds a name holds only its hash,
 //! so a lookup by name compares the names of what it finds.
 
 use common::collations::CollationDefinition;
@@ -9,15 +9,15 @@ use common::user_types::UserType;
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::databases::Database;
+use crate::objects::databases::Database;
+use crate::objects::operators::{Cast, Operator};
+use crate::objects::policies::Policy;
+use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
+use crate::objects::routines::Routine;
+use crate::objects::statistics::Statistics;
 use crate::objects::{Comment, Coordinator, Index, PartitionMap, Schema, Sequence, Table, View, ViewQuery, Worker};
-use crate::operators::{Cast, Operator};
-use crate::policies::Policy;
-use crate::renumbering;
-use crate::roles::{DefaultPrivileges, LoginSettings, Rights, Role};
-use crate::routines::Routine;
-use crate::shadow::{PendingStorage, PendingTable, Shadow};
-use crate::statistics::Statistics;
+use crate::state::pending::{PendingChanges, PendingStorage, PendingTable};
+use crate::state::renumbering;
 
 /// A kind in the high byte, and a number or a hash in the others.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -264,5 +264,5 @@ impl Indexed for PendingTable {
 impl Indexed for PartitionMap {}
 impl Indexed for Worker {}
 impl Indexed for Coordinator {}
-impl Indexed for Rights {}
-impl Indexed for Shadow {}
+impl Indexed for ObjectPrivileges {}
+impl Indexed for PendingChanges {}

@@ -1,30 +1,15 @@
-//! Extended statistics: what CREATE STATISTICS wants known of several columns together. They are kept and shown; plans are made without them.
+//! Extended statistics in a catalog state: how changes apply, and their removal with their table or columns.
 
 use std::sync::Arc;
 
 use common::ids::Oid;
-use serde::{Deserialize, Serialize};
 
-use crate::changes::Change;
-use crate::contents::Contents;
 use crate::error::CatalogError;
+use crate::objects::statistics::Statistics;
 use crate::state::CatalogState;
-use crate::terms::Term;
-
-/// Statistics of a table.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Statistics {
-    pub oid: Oid,
-    pub schema: Oid,
-    pub name: String,
-    pub table: Oid,
-    /// In order.
-    pub columns: Vec<i16>,
-    /// As pg_statistic_ext has them: `d` for distinct values, `f` for dependencies, `m` for common values.
-    pub kinds: String,
-    /// ALTER STATISTICS … SET STATISTICS.
-    pub target: Option<i32>,
-}
+use crate::state::changes::Change;
+use crate::state::contents::Contents;
+use crate::state::terms::Term;
 
 impl CatalogState {
     /// All extended statistics, by oid.

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use common::ids::{Oid, RelationId};
 
-use crate::collection::Collection;
-use crate::contents::Contents;
-use crate::derived::changed_or_within;
 use crate::state::CatalogState;
-use crate::terms::Term;
+use crate::state::collection::Collection;
+use crate::state::contents::Contents;
+use crate::state::derived::changed_or_within;
+use crate::state::terms::Term;
 
 impl CatalogState {
     /// What everybody sees: the same without uncommitted objects.

@@ -4,7 +4,7 @@ use common::ids::Oid;
 use common::types::SqlType;
 use serde::{Deserialize, Serialize};
 
-use crate::routines::RoutineType;
+use crate::objects::routines::RoutineType;
 
 /// An operator.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -71,6 +71,6 @@ pub struct Cast {
     pub to: SqlType,
     pub context: CastContext,
     pub method: CastMethod,
-    #[serde(default = "crate::databases::first")]
+    #[serde(default = "crate::objects::databases::first")]
     pub database: Oid,
 }

@@ -7,17 +7,17 @@ use common::ids::{CatalogVersion, Oid, RelationId, Timestamp, TransactionId, Wor
 use common::user_types::UserType;
 use imbl::OrdMap;
 
-use crate::collection::Collection;
-use crate::databases::Database;
+use crate::objects::databases::Database;
+use crate::objects::operators::{Cast, Operator};
+use crate::objects::policies::Policy;
+use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
+use crate::objects::routines::Routine;
+use crate::objects::statistics::Statistics;
 use crate::objects::{Comment, Coordinator, Index, PartitionMap, Schema, Sequence, Table, View, Worker};
-use crate::operators::{Cast, Operator};
-use crate::policies::Policy;
-use crate::roles::{DefaultPrivileges, LoginSettings, Rights, Role};
-use crate::routines::Routine;
-use crate::shadow::{PendingStorage, PendingTable, Shadow};
 use crate::state::Dropped;
-use crate::statistics::Statistics;
-use crate::terms::Term;
+use crate::state::collection::Collection;
+use crate::state::pending::{PendingChanges, PendingStorage, PendingTable};
+use crate::state::terms::Term;
 
 /// A copy is cheap, and shares all objects.
 #[derive(Clone, Debug, Default)]
@@ -45,7 +45,7 @@ pub(crate) struct Contents {
     pub(crate) comments: Collection<String, Comment>,
     pub(crate) roles: Collection<Oid, Role>,
     /// By object.
-    pub(crate) rights: Collection<Oid, Rights>,
+    pub(crate) rights: Collection<Oid, ObjectPrivileges>,
     /// By database and role, as `0.16384`.
     pub(crate) login_settings: Collection<String, LoginSettings>,
     pub(crate) default_privileges: Collection<Oid, DefaultPrivileges>,
@@ -53,7 +53,7 @@ pub(crate) struct Contents {
     /// Those that are alive, by name. Not stored: they come back by themselves.
     pub(crate) coordinators: Collection<String, Coordinator>,
     /// The open transactions that have changed the schema.
-    pub(crate) shadows: Collection<TransactionId, Shadow>,
+    pub(crate) shadows: Collection<TransactionId, PendingChanges>,
     /// The key spaces that they have created.
     pub(crate) pending: Collection<RelationId, PendingStorage>,
     /// What they have changed of existing tables, by table and transaction, as `16384.77`.

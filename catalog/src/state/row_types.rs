@@ -10,12 +10,12 @@ use common::types::{Scalar, SqlType};
 use common::user_types::{RelationType, UserType, UserTypeKind};
 use types::quoting::quote_ident as quote;
 
-use crate::collection::Collection;
-use crate::contents::Contents;
 use crate::error::CatalogError;
+use crate::objects::routines::RoutineType;
 use crate::objects::{IndexScope, Table, View};
-use crate::routines::RoutineType;
-use crate::terms::Term;
+use crate::state::collection::Collection;
+use crate::state::contents::Contents;
+use crate::state::terms::Term;
 
 /// The row type of a table or view, to be made when it is first asked for.
 pub(crate) fn of_relation(contents: &Contents, oid: Oid) -> Option<RelationType> {

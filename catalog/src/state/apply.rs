@@ -3,14 +3,13 @@
 use common::ids::{Oid, RelationId, Timestamp};
 use common::user_types::UserType;
 
-use crate::changes::Change;
-use crate::contents::Contents;
 use crate::error::CatalogError;
+use crate::objects::routines::Routine;
 use crate::objects::{Comment, Index, PartitionMap, Schema, Sequence, Table, View};
-use crate::routines::Routine;
-use crate::state::{CatalogState, comment_key};
-use crate::terms::Term;
-use crate::{databases, roles, row_types, shadow, statistics};
+use crate::state::changes::Change;
+use crate::state::contents::Contents;
+use crate::state::terms::Term;
+use crate::state::{CatalogState, comment_key, databases, pending, roles, row_types, statistics};
 
 /// Dropped key spaces that are remembered for workers that were away.
 const DROPPED_MAX: usize = 100_000;
@@ -71,7 +70,7 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         Change::DropIndex(oid) => drop_index(next, *oid)?,
         Change::PutPartitionMap(map) => put_partition_map(next, map),
         Change::RaiseEpochs(relation) => raise_epochs(next, *relation),
-        Change::OfTransaction(transaction, step) => shadow::take_step(next, *transaction, step)?,
+        Change::OfTransaction(transaction, step) => pending::take_step(next, *transaction, step)?,
         Change::DropStorage(relation) => next.drop_storage(*relation),
         Change::PutSequence(sequence) => put_sequence(next, sequence)?,
         Change::DropSequence(oid) => require(next.sequences.remove(oid).is_some(), *oid)?,
@@ -93,7 +92,7 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         }
         Change::DropCoordinator(name) => {
             next.coordinators.remove(name);
-            shadow::forget_node(next, name);
+            pending::forget_node(next, name);
         }
         Change::PutWorker(worker) => drop(next.workers.insert(worker.id, worker.clone())),
         Change::CreateCollation(_) | Change::DropCollation(_) => apply_to_collations(next, change)?,

@@ -9,10 +9,10 @@ use common::user_types::UserTypes;
 use imbl::OrdMap;
 use partition::bounds::Bounds;
 
-use crate::collection::{Collection, Difference, new_stamp};
-use crate::contents::Contents;
-use crate::row_types;
-use crate::terms::Term;
+use crate::state::collection::{Collection, Difference, new_stamp};
+use crate::state::contents::Contents;
+use crate::state::row_types;
+use crate::state::terms::Term;
 
 /// The default belongs to empty contents.
 #[derive(Clone, Debug, Default)]

@@ -1,19 +1,20 @@
 //! What a proposal consists of. A list of changes takes effect as a whole, as one new version.
 
-use crate::shadow::Step;
 use bytes::Bytes;
 use common::collations::CollationDefinition;
 use common::ids::{Oid, RelationId, TransactionId};
 use common::user_types::UserType;
 use serde::{Deserialize, Serialize};
 
-use crate::databases::Database;
 use crate::error::CatalogError;
+use crate::objects::databases::Database;
+use crate::objects::operators::{Cast, Operator};
+use crate::objects::policies::Policy;
+use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
+use crate::objects::routines::Routine;
+use crate::objects::statistics::Statistics;
 use crate::objects::{Comment, Coordinator, Index, PartitionMap, Schema, Sequence, Table, View, Worker};
-use crate::operators::{Cast, Operator};
-use crate::roles::RoleChange;
-use crate::routines::Routine;
-use crate::statistics::Statistics;
+use crate::state::pending::Step;
 
 /// One change.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -81,7 +82,7 @@ pub enum Change {
     PutDatabase(Database),
     /// It goes with all that is in it.
     DropDatabase(Oid),
-    /// What a transaction that changes the schema does with the catalog ([`crate::shadow`]).
+    /// What a transaction that changes the schema does with the catalog ([`crate::state::pending`]).
     OfTransaction(TransactionId, Step),
 }
 
@@ -122,4 +123,28 @@ pub fn serialize(changes: &[Change]) -> Bytes {
 /// Reads what [`serialize`] wrote.
 pub fn deserialize(bytes: &[u8]) -> Result<Vec<Change>, CatalogError> {
     Ok(rmp_serde::from_slice(bytes)?)
+}
+
+/// A change of roles and rights.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub enum RoleChange {
+    /// A new role, or a new definition of one that exists.
+    Put(Role),
+    /// It owns nothing any more, and no list names it.
+    Drop(Oid),
+    PutRights(ObjectPrivileges),
+    /// Without values: there are none any more.
+    PutSettings(LoginSettings),
+    /// With an empty list: nothing is said any more.
+    PutDefaults(DefaultPrivileges),
+    DropDefaults(Oid),
+    /// A new policy, or a new definition of one that exists.
+    PutPolicy(Policy),
+    DropPolicy(Oid),
+}
+
+impl From<RoleChange> for Change {
+    fn from(change: RoleChange) -> Self {
+        Self::OfRoles(Box::new(change))
+    }
 }

@@ -6,74 +6,18 @@
 use std::sync::Arc;
 
 use common::ids::Oid;
-use serde::{Deserialize, Serialize};
 
-use crate::changes::Change;
-use crate::contents::Contents;
 use crate::error::CatalogError;
+use crate::objects::databases::{Database, POSTGRES, TEMPLATE0, TEMPLATE1};
 use crate::objects::{Comment, Schema, Table};
-use crate::renumbering::Numbers;
-use crate::roles::RoleChange;
+use crate::state::changes::{Change, RoleChange};
+use crate::state::contents::Contents;
+use crate::state::renumbering::Numbers;
+use crate::state::terms::{CLUSTER, Term};
 use crate::state::{CatalogState, PUBLIC_SCHEMA, comment_key};
-use crate::terms::{CLUSTER, Term};
 
-/// The database that is there from the beginning, with PostgreSQL's oid; so are the next two.
-pub const POSTGRES: Oid = Oid(5);
-/// What a new database is made of, unless something else is named.
-pub const TEMPLATE1: Oid = Oid(1);
-/// The same, and nobody may change it.
-pub const TEMPLATE0: Oid = Oid(4);
-/// The order of texts in a new cluster's databases: that of code points.
-pub const FIRST_COLLATE: &str = "C";
-/// What their letters are.
-pub const FIRST_CTYPE: &str = "C.UTF-8";
-/// What [`Database::connection_limit`] is while a database is being dropped: nobody may connect any more.
-pub const BEING_DROPPED: i32 = -2;
 /// The comment on a database's first schema.
 const PUBLIC_COMMENT: &str = "standard public schema";
-
-/// A database.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Database {
-    pub oid: Oid,
-    pub name: String,
-    /// The name of a role.
-    pub owner: String,
-    /// Whether everybody who may make databases may copy it.
-    pub is_template: bool,
-    pub allows_connections: bool,
-    /// Sessions at once; -1 for as many as come, [`BEING_DROPPED`] for a database whose end has begun.
-    pub connection_limit: i32,
-    /// As it was named: the order of texts is that of code points in any case.
-    pub collate: String,
-    pub ctype: String,
-    pub comment: Option<String>,
-    /// What ALTER DATABASE … SET gives each new session, by name.
-    pub settings: Vec<(String, String)>,
-}
-
-impl Database {
-    /// One without anything special.
-    pub fn new(oid: Oid, name: &str, owner: &str) -> Self {
-        Self {
-            oid,
-            name: name.to_owned(),
-            owner: owner.to_owned(),
-            is_template: false,
-            allows_connections: true,
-            connection_limit: -1,
-            collate: FIRST_COLLATE.to_owned(),
-            ctype: FIRST_CTYPE.to_owned(),
-            comment: None,
-            settings: Vec::new(),
-        }
-    }
-}
-
-/// The database of whatever was stored before there were several.
-pub(crate) fn first() -> Oid {
-    POSTGRES
-}
 
 /// The databases that each cluster has, with a schema `public` in each.
 pub(crate) fn add_first(contents: &mut Contents) {
@@ -269,7 +213,7 @@ mod tests {
     #[test]
     fn a_dropped_database_takes_its_objects_along() {
         let mine = Database::new(Oid(20_000), "mine", "postgres");
-        let routine = crate::routines::tests::routine(Oid(20_002), Oid(20_001));
+        let routine = crate::objects::routines::tests::routine(Oid(20_002), Oid(20_001));
         let comment = Comment { object: Oid(20_002), attnum: 0, text: "gone".to_owned() };
         let changes = [
             Change::PutDatabase(mine.clone()),

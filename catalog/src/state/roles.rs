@@ -1,43 +1,20 @@
-//! Roles, who is in whom, and who owns and may use the objects of the catalog.
+//! Roles and privileges in a catalog state: how changes apply, membership, and who may use an object.
 //!
-//! What an object's owner and access list are is kept beside the objects, by oid ([`Rights`]): an object of which nothing is kept belongs to
-//! [`BOOTSTRAP`] and has the privileges that its kind is born with. The roles that PostgreSQL is born with are there in every state, stored or not
-//! ([`complete`]).
+//! PostgreSQL's predefined roles are in every state, whether stored or not ([`complete`]).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::ids::Oid;
-use serde::{Deserialize, Serialize};
 
-use crate::changes::Change;
-use crate::contents::Contents;
 use crate::error::CatalogError;
-use crate::policies::{Policy, RowSecurity};
-use crate::privileges::{Acl, AclItem, Members, ObjectClass, Privileges};
+use crate::objects::privileges::{Acl, AclItem, Members, ObjectClass, Privileges};
+use crate::objects::roles::{
+    Attributes, BOOTSTRAP, DATABASE_OWNER, DefaultPrivileges, FIRST_USER_OID, LoginSettings, Member, ObjectPrivileges, Role,
+};
+use crate::state::changes::RoleChange;
+use crate::state::contents::Contents;
+use crate::state::terms::{CLUSTER, Term};
 use crate::state::{CatalogState, PUBLIC_SCHEMA};
-use crate::terms::{CLUSTER, Term};
-
-/// The superuser that is always there.
-pub const BOOTSTRAP: Oid = Oid(10);
-/// Who owns the database, as a role.
-pub const DATABASE_OWNER: Oid = Oid(6171);
-/// Its members read everything.
-pub const READ_ALL_DATA: Oid = Oid(6181);
-/// Its members read files of the server.
-pub const READ_SERVER_FILES: Oid = Oid(4569);
-/// Its members write files of the server.
-pub const WRITE_SERVER_FILES: Oid = Oid(4570);
-/// Its members write everything.
-pub const WRITE_ALL_DATA: Oid = Oid(6182);
-/// `pg_read_all_stats`: its members see what other sessions do.
-pub const READ_ALL_STATS: Oid = Oid(3375);
-/// `pg_signal_backend`: its members end other sessions.
-pub const SIGNAL_BACKEND: Oid = Oid(4200);
-/// `pg_checkpoint`
-pub const CHECKPOINT: Oid = Oid(4544);
-/// The first oid of an object that users made.
-pub const FIRST_USER_OID: Oid = Oid(16_384);
 
 /// The roles of PostgreSQL besides [`BOOTSTRAP`], with its oids.
 const PREDEFINED: [(u32, &str); 12] = [
@@ -57,141 +34,6 @@ const PREDEFINED: [(u32, &str); 12] = [
 
 /// What `pg_monitor` is a member of.
 const OF_MONITOR: [u32; 3] = [3374, 3375, 3377];
-
-/// A role: a user, a group, or both.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Role {
-    pub oid: Oid,
-    pub name: String,
-    pub attributes: Attributes,
-    /// Connections at once; -1 for any number.
-    pub connection_limit: i32,
-    /// A verifier; never the password itself.
-    pub password: Option<String>,
-    /// Until when the password counts, as a `timestamptz`.
-    pub valid_until: Option<i64>,
-    /// Who is in it.
-    pub members: Vec<Member>,
-}
-
-/// What a role may do that no privilege on an object says.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Attributes {
-    pub superuser: bool,
-    /// It has the rights of the roles that it is in without SET ROLE.
-    pub inherit: bool,
-    pub create_role: bool,
-    pub create_database: bool,
-    pub login: bool,
-    pub replication: bool,
-    pub bypass_row_security: bool,
-}
-
-impl Attributes {
-    /// Those of a role of which nothing was said.
-    pub const PLAIN: Self = Self {
-        superuser: false,
-        inherit: true,
-        create_role: false,
-        create_database: false,
-        login: false,
-        replication: false,
-        bypass_row_security: false,
-    };
-    const ALL: Self = Self {
-        superuser: true,
-        inherit: true,
-        create_role: true,
-        create_database: true,
-        login: true,
-        replication: true,
-        bypass_row_security: true,
-    };
-}
-
-/// A member of a role.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Member {
-    pub role: Oid,
-    pub grantor: Oid,
-    /// Whether it may let others in.
-    pub admin: bool,
-}
-
-/// Who owns an object, and who else may use it.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Rights {
-    pub object: Oid,
-    pub owner: Oid,
-    /// `None` while nothing was said: what the kind of object is born with.
-    pub acl: Option<Acl>,
-    /// Of columns of a relation, by attnum.
-    pub columns: BTreeMap<i16, Acl>,
-    /// Of a table.
-    #[serde(default)]
-    pub row_security: RowSecurity,
-}
-
-impl Rights {
-    /// Those of an object of which nothing was said.
-    pub fn of_owner(object: Oid, owner: Oid) -> Self {
-        Self { object, owner, acl: None, columns: BTreeMap::new(), row_security: RowSecurity::default() }
-    }
-
-    /// Whether a role is named in a list of it.
-    pub fn names(&self, role: Oid) -> bool {
-        self.acl.iter().chain(self.columns.values()).any(|acl| acl.names(role))
-    }
-}
-
-/// Settings that sessions begin with.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct LoginSettings {
-    /// 0 for every database.
-    pub database: Oid,
-    /// 0 for every role.
-    pub role: Oid,
-    /// Name and value, in the order in which they were set.
-    pub values: Vec<(String, String)>,
-}
-
-/// ALTER DEFAULT PRIVILEGES: what objects that a role makes are born with.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct DefaultPrivileges {
-    pub oid: Oid,
-    pub role: Oid,
-    /// 0 for every schema.
-    pub schema: Oid,
-    pub class: ObjectClass,
-    pub acl: Acl,
-    /// Whose objects it is about.
-    #[serde(default)]
-    pub database: Oid,
-}
-
-/// A change of roles and rights.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub enum RoleChange {
-    /// A new role, or a new definition of one that exists.
-    Put(Role),
-    /// It owns nothing any more, and no list names it.
-    Drop(Oid),
-    PutRights(Rights),
-    /// Without values: there are none any more.
-    PutSettings(LoginSettings),
-    /// With an empty list: nothing is said any more.
-    PutDefaults(DefaultPrivileges),
-    DropDefaults(Oid),
-    /// A new policy, or a new definition of one that exists.
-    PutPolicy(Policy),
-    DropPolicy(Oid),
-}
-
-impl From<RoleChange> for Change {
-    fn from(change: RoleChange) -> Self {
-        Self::OfRoles(Box::new(change))
-    }
-}
 
 /// Puts in the roles that every catalog has.
 pub(crate) fn complete(contents: &mut Contents) {
@@ -371,12 +213,12 @@ impl CatalogState {
     }
 
     /// What was said of an object's owner and privileges, if anything.
-    pub fn rights(&self, object: Oid) -> Option<&Arc<Rights>> {
+    pub fn rights(&self, object: Oid) -> Option<&Arc<ObjectPrivileges>> {
         self.contents().rights.get(&object)
     }
 
     /// All that was said.
-    pub fn all_rights(&self) -> impl Iterator<Item = &Arc<Rights>> {
+    pub fn all_rights(&self) -> impl Iterator<Item = &Arc<ObjectPrivileges>> {
         self.contents().rights.values()
     }
 
@@ -394,7 +236,8 @@ impl CatalogState {
 
     /// Whether it is the schema that a database begins with.
     fn is_first_schema(&self, object: Oid) -> bool {
-        let is_of_copy = |schema: &Arc<crate::objects::Schema>| schema.name == "public" && schema.database != crate::databases::POSTGRES;
+        let is_of_copy =
+            |schema: &Arc<crate::objects::Schema>| schema.name == "public" && schema.database != crate::objects::databases::POSTGRES;
         object == PUBLIC_SCHEMA || self.schema(object).is_some_and(is_of_copy)
     }
 
@@ -448,7 +291,7 @@ impl CatalogState {
 
 fn of_public_schema() -> Acl {
     let item = |grantee, privileges| AclItem { grantee, grantor: DATABASE_OWNER, privileges, grantable: Privileges::NONE };
-    Acl(vec![item(DATABASE_OWNER, Privileges::USAGE.and(Privileges::CREATE)), item(crate::privileges::PUBLIC, Privileges::USAGE)])
+    Acl(vec![item(DATABASE_OWNER, Privileges::USAGE.and(Privileges::CREATE)), item(crate::objects::privileges::PUBLIC, Privileges::USAGE)])
 }
 
 impl Members for CatalogState {
@@ -462,6 +305,7 @@ mod tests {
     use common::ids::Timestamp;
 
     use super::*;
+    use crate::state::changes::Change;
 
     fn role(oid: u32, inherit: bool, members: &[u32]) -> Change {
         let members = members.iter().map(|member| Member { role: Oid(*member), grantor: BOOTSTRAP, admin: false }).collect();
@@ -483,8 +327,9 @@ mod tests {
 
     #[test]
     fn rights_go_with_their_object() {
-        let schema = crate::objects::Schema { oid: Oid(16_400), name: "s".to_owned(), owner: None, database: crate::databases::POSTGRES };
-        let rights = Rights::of_owner(schema.oid, BOOTSTRAP);
+        let schema =
+            crate::objects::Schema { oid: Oid(16_400), name: "s".to_owned(), owner: None, database: crate::objects::databases::POSTGRES };
+        let rights = ObjectPrivileges::of_owner(schema.oid, BOOTSTRAP);
         let state =
             CatalogState::new().apply(&[Change::CreateSchema(schema), RoleChange::PutRights(rights).into()], Timestamp::MIN).unwrap();
         assert!(state.rights(Oid(16_400)).is_some());

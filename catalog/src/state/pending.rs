@@ -1,16 +1,16 @@
 //! Schema changes of transactions that have not committed.
 //!
-//! A transaction's changes are kept by its session, which sees the catalog with them ([`crate::transaction_state`]). Only what workers must know to
-//! read and write for it, the key spaces of new tables and indexes, is put into the catalog before the commit, as the transaction's *shadow*: under names
-//! that nobody can write, and left out of what other sessions see ([`CatalogState::public`]). An index over a table that everybody uses is part of the
-//! shadow too; the table is locked against other writers, so only the transaction maintains it. A table whose rows the transaction has written anew elsewhere has a stand-in there:
-//! its number, and those that its indexes are kept under, are those of the new key spaces.
+//! A session keeps its transaction's changes, and sees the catalog with them applied ([`crate::transaction_state`]). Before the commit, the catalog gets only
+//! what workers need to read and write for the transaction: the key spaces of new tables and indexes. These are its [`PendingChanges`], called its *shadow*
+//! in stored names. They have names that no client can write, and other sessions do not see them ([`CatalogState::public`]). They include a new index on an
+//! existing table; the table is locked against other writers, so only the transaction maintains the index. A table that the transaction has rewritten is
+//! represented by a transient table, whose oid and index oids are the ids of the new key spaces.
 //!
-//! The commit takes the shadow away and makes the changes, in one step ([`Step::Publish`]). When the transaction has written rows as well, that step
-//! must follow their commit without fail: the changes are *prepared* first, which checks them and holds off every other schema change until the
-//! outcome is known ([`Step::Prepare`], then [`Step::Finish`] or [`Step::Discard`]). Meanwhile nobody writes to the tables that they concern
-//! ([`CatalogState::is_held`]): the transaction's locks go with its rows' commit, before the changes are there. Who finds a transaction prepared and its
-//! coordinator gone asks the participants named in it. What is not prepared goes when the catalog hears no more of its coordinator.
+//! The commit removes the pending objects and applies the changes in one step ([`Step::Publish`]). If the transaction has also written rows, that step
+//! must not fail after they commit. So the changes are *prepared* first, which checks them and blocks every other schema change until the
+//! outcome is known ([`Step::Prepare`], then [`Step::Finish`] or [`Step::Discard`]). Meanwhile nobody can write to the affected tables
+//! ([`CatalogState::is_held`]), because the transaction's locks are released when its rows commit, before the changes are visible. Whoever finds a prepared
+//! transaction whose coordinator is gone asks the participants named in it. Changes that are not prepared are removed when their coordinator falls silent.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,20 +18,21 @@ use std::sync::Arc;
 use common::ids::{Oid, RelationId, TransactionId, WorkerId};
 use serde::{Deserialize, Serialize};
 
-use crate::apply::apply_all;
-use crate::changes::Change;
-use crate::contents::Contents;
 use crate::error::CatalogError;
 use crate::objects::{Column, Index, PartitionMap, Table};
 use crate::state::CatalogState;
-use crate::terms::Term;
+use crate::state::apply::apply_all;
+use crate::state::changes::Change;
+use crate::state::contents::Contents;
+use crate::state::terms::Term;
 
 /// What a transaction has in the catalog before its commit, or adds to that in one step.
 ///
 /// A state keeps the tables, indexes and maps among all others, and marks their key spaces as [`PendingStorage`]. The lists of the shadow that it
 /// keeps are empty, so a step costs the same however many came before it.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
-pub struct Shadow {
+#[serde(rename = "Shadow")]
+pub struct PendingChanges {
     /// The coordinator's name.
     pub node: String,
     pub tables: Vec<Table>,
@@ -93,7 +94,7 @@ pub struct Prepared {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Step {
     /// What workers must know from now on, in place of what they knew of the same key spaces.
-    Shadow(Shadow),
+    Shadow(PendingChanges),
     /// Changes that follow when the transaction's rows are committed; they can be made, and no other schema change comes between.
     Prepare {
         /// The coordinator's name.
@@ -110,7 +111,7 @@ pub enum Step {
 
 impl CatalogState {
     /// The shadows of open transactions.
-    pub fn shadows(&self) -> impl Iterator<Item = (TransactionId, &Shadow)> {
+    pub fn shadows(&self) -> impl Iterator<Item = (TransactionId, &PendingChanges)> {
         self.contents().shadows.iter().map(|(id, shadow)| (*id, shadow.as_ref()))
     }
 
@@ -150,7 +151,7 @@ pub(crate) fn stand_in(table: &Table) -> Oid {
     Oid(table.storage.0)
 }
 
-impl Shadow {
+impl PendingChanges {
     pub(crate) fn storages(&self) -> BTreeSet<RelationId> {
         let tables = self.tables.iter().map(|table| table.storage);
         let indexes = self.indexes.iter().map(|index| index.storage);
@@ -191,8 +192,8 @@ pub(crate) fn mark_listed(contents: &mut Contents) {
         for storage in shadow.storages().union(&shadow.left) {
             contents.pending.insert(*storage, PendingStorage { transaction: *transaction });
         }
-        let Shadow { node, prepared, held, .. } = Shadow::clone(shadow);
-        contents.shadows.insert(*transaction, Shadow { node, prepared, held, ..Shadow::default() });
+        let PendingChanges { node, prepared, held, .. } = PendingChanges::clone(shadow);
+        contents.shadows.insert(*transaction, PendingChanges { node, prepared, held, ..PendingChanges::default() });
     }
 }
 
@@ -210,7 +211,7 @@ pub(crate) fn take_step(contents: &mut Contents, transaction: TransactionId, ste
 }
 
 /// Adds to the transaction's shadow.
-fn put(contents: &mut Contents, transaction: TransactionId, shadow: &Shadow) -> Result<(), CatalogError> {
+fn put(contents: &mut Contents, transaction: TransactionId, shadow: &PendingChanges) -> Result<(), CatalogError> {
     let storages = shadow.storages();
     require_storages(contents, &storages)?;
     for storage in storages.union(&shadow.left) {
@@ -243,7 +244,7 @@ fn put(contents: &mut Contents, transaction: TransactionId, shadow: &Shadow) -> 
             contents.pending_tables.insert(table.key(), table.clone());
         }
     }
-    contents.shadows.insert(transaction, Shadow { node: shadow.node.clone(), ..Shadow::default() });
+    contents.shadows.insert(transaction, PendingChanges { node: shadow.node.clone(), ..PendingChanges::default() });
     Ok(())
 }
 
@@ -253,7 +254,9 @@ fn prepare(contents: &mut Contents, transaction: TransactionId, node: &str, prep
     publish(&mut tried, transaction, &prepared.changes)?;
     let replaced = tried.maps.differences(&contents.maps).filter(|map| map.old.is_some() && map.old != map.new);
     let held = replaced.map(|map| *map.key).filter(|storage| !is_own(contents, transaction, *storage)).collect();
-    contents.shadows.insert(transaction, Shadow { node: node.to_owned(), prepared: Some(prepared.clone()), held, ..Shadow::default() });
+    contents
+        .shadows
+        .insert(transaction, PendingChanges { node: node.to_owned(), prepared: Some(prepared.clone()), held, ..PendingChanges::default() });
     Ok(())
 }
 
@@ -285,7 +288,7 @@ fn remove(contents: &mut Contents, transaction: TransactionId) -> Vec<RelationId
 
 /// Takes away what the open transactions of a coordinator have here that is gone. Prepared ones have participants to ask.
 pub(crate) fn forget_node(contents: &mut Contents, node: &str) {
-    let is_left = |shadow: &Shadow| shadow.node == node && shadow.prepared.is_none();
+    let is_left = |shadow: &PendingChanges| shadow.node == node && shadow.prepared.is_none();
     let left: Vec<TransactionId> = contents.shadows.iter().filter(|(_, shadow)| is_left(shadow)).map(|(id, _)| *id).collect();
     left.into_iter().for_each(|transaction| discard(contents, transaction));
 }

@@ -1,0 +1,79 @@
+//! The columns of a table.
+
+use common::collations::Collation;
+use common::datum::Datum;
+use common::ids::Oid;
+use common::types::SqlType;
+use serde::{Deserialize, Serialize};
+
+/// A column of a table. A column's place in [`super::Table::columns`] is its place in the stored row, for ever.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Column {
+    /// pg_attribute.attnum: its place in [`super::Table::columns`] plus one.
+    pub attnum: i16,
+    pub name: String,
+    pub ty: SqlType,
+    pub not_null: bool,
+    /// SQL text of the default.
+    pub default: Option<String>,
+    /// What the column reads as in rows that were stored before it was added.
+    pub missing: Datum,
+    pub dropped: bool,
+    /// The hidden row id of a table without a primary key: in the row, but in no `*` and under no name.
+    pub hidden: bool,
+    /// The domain whose conditions its values fulfil.
+    #[serde(default)]
+    pub domain: Option<Oid>,
+    /// Whether the column's value is made for it.
+    #[serde(default)]
+    pub generated: Option<Generated>,
+    /// The collation of its texts, if it is another than the database's.
+    #[serde(default)]
+    pub collation: Option<Collation>,
+    #[serde(default)]
+    pub inheritance: Inheritance,
+}
+
+impl Column {
+    /// What an expression over the row knows of it: its name, type and collation.
+    pub fn named(&self) -> (String, SqlType, Option<Collation>) {
+        (self.name.clone(), self.ty, self.collation)
+    }
+}
+
+/// Where a column or a constraint of a table comes from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Inheritance {
+    /// How many of the table's parents have it.
+    pub parents: i16,
+    /// It was never declared for the table itself: it goes when no parent has it any more.
+    pub is_inherited_only: bool,
+}
+
+impl Inheritance {
+    /// That of something which one parent has.
+    pub const FROM_PARENT: Self = Self { parents: 1, is_inherited_only: true };
+
+    /// Whether a parent has it.
+    pub fn is_inherited(self) -> bool {
+        self.parents > 0
+    }
+}
+
+/// How a column's value is made when none is given, or always.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Generated {
+    /// From the row's other columns, by the expression in [`Column::default`].
+    Stored,
+    /// By a sequence of its own, which [`Column::default`] asks; a value may be given in its place only by OVERRIDING SYSTEM VALUE.
+    IdentityAlways,
+    /// By a sequence of its own, unless a value is given.
+    IdentityByDefault,
+}
+
+impl Generated {
+    /// Whether it is an identity column.
+    pub fn is_identity(self) -> bool {
+        matches!(self, Self::IdentityAlways | Self::IdentityByDefault)
+    }
+}

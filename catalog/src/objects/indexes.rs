@@ -1,0 +1,125 @@
+//! Local and global indexes, and the format of their entries.
+
+use bytes::Bytes;
+use common::collations::Collation;
+use common::ids::{Oid, RelationId};
+use common::types::SqlType;
+use partition::key::KeySchema;
+use serde::{Deserialize, Serialize};
+
+use crate::objects::Partitioning;
+
+/// When an index learns of a change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Maintenance {
+    /// In the transaction that changes the row.
+    Sync,
+    /// From the log, after the commit.
+    Async,
+}
+
+/// Where an index lives.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub enum IndexScope {
+    /// Cut as its table is: each partition indexes its own rows. An entry's key is
+    /// `partition id (u64 BE) ++ indexed columns ++ table key`; a unique one has no table key (it is in the value).
+    Local,
+    /// Partitioned by the indexed columns. An entry's key is `indexed columns ++ table key`; a unique one's is the indexed columns alone
+    /// unless one of them is NULL.
+    Global { partitioning: Partitioning, maintenance: Maintenance },
+}
+
+/// Something that is computed of a table's row, by those who cannot bind SQL too.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct RowComputation {
+    /// Of an expression: what PostgreSQL calls the index's column.
+    pub name: String,
+    /// SQL text.
+    pub text: String,
+    pub ty: SqlType,
+    /// The same over the stored row, bound: see `query::stored_expression`.
+    pub code: Bytes,
+}
+
+/// One indexed column, or expression.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct IndexColumn {
+    /// 0 for an expression.
+    pub attnum: i16,
+    pub descending: bool,
+    pub nulls_first: bool,
+    #[serde(default)]
+    pub expression: Option<RowComputation>,
+    /// The operator class as it was named, which changes nothing.
+    #[serde(default)]
+    pub operator_class: Option<String>,
+    /// The collation as it was named. The entries are in the order of code points in any case.
+    #[serde(default)]
+    pub collation: Option<Collation>,
+}
+
+impl IndexColumn {
+    /// A column in ascending order.
+    pub fn plain(attnum: i16) -> Self {
+        Self { attnum, descending: false, nulls_first: false, expression: None, operator_class: None, collation: None }
+    }
+}
+
+/// Whether an index may be read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum IndexState {
+    /// Maintained, not complete yet.
+    Building,
+    Ready,
+}
+
+/// An index. The value of an entry is a row of this shape: the table key (bytea), then the `include` columns.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Index {
+    pub oid: Oid,
+    pub schema: Oid,
+    pub name: String,
+    pub table: Oid,
+    pub storage: RelationId,
+    pub columns: Vec<IndexColumn>,
+    pub include: Vec<i16>,
+    /// How the indexed columns are encoded (without table key); never hashed for a local index.
+    pub key: KeySchema,
+    pub unique: bool,
+    pub scope: IndexScope,
+    pub state: IndexState,
+    /// Storage parameters as given.
+    pub options: Vec<(String, String)>,
+    /// The condition on the rows that it has.
+    #[serde(default)]
+    pub predicate: Option<RowComputation>,
+    /// Whether NULLs are equal in a unique index.
+    #[serde(default)]
+    pub nulls_not_distinct: bool,
+    /// The access method as it was named, unless it is btree.
+    #[serde(default)]
+    pub method: Option<String>,
+}
+
+impl Index {
+    /// Whether rows have entries in it. The indexes of gin, gist and spgist, which look into values, are kept as definitions alone: nothing is found
+    /// through them.
+    pub fn has_entries(&self) -> bool {
+        Self::has_entries_by(self.method.as_deref())
+    }
+
+    /// The same for an access method.
+    pub fn has_entries_by(method: Option<&str>) -> bool {
+        !matches!(method, Some("gin" | "gist" | "spgist"))
+    }
+
+    /// Whether its entries follow from the log, some time after the commit.
+    pub fn is_asynchronous(&self) -> bool {
+        matches!(self.scope, IndexScope::Global { maintenance: Maintenance::Async, .. })
+    }
+
+    /// What it computes of rows, its condition included.
+    pub fn computations(&self) -> impl Iterator<Item = &RowComputation> {
+        self.columns.iter().filter_map(|column| column.expression.as_ref()).chain(&self.predicate)
+    }
+}

@@ -1,0 +1,126 @@
+//! Tables.
+
+use common::datum::Datum;
+use common::ids::{Oid, RelationId};
+use common::types::SqlType;
+use serde::{Deserialize, Serialize};
+
+use crate::objects::declarative_partitions::{PartitionBound, PartitionKey};
+use crate::objects::triggers::{ConstraintTiming, Trigger};
+use crate::objects::{Check, Column, ForeignKey, Materialized, Partitioning, UniqueConstraint, View};
+
+/// A table.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Table {
+    pub oid: Oid,
+    pub schema: Oid,
+    pub name: String,
+    /// The key space of its rows; TRUNCATE and rewrites give it a new one.
+    pub storage: RelationId,
+    pub columns: Vec<Column>,
+    pub partitioning: Partitioning,
+    /// The table whose ranges and workers this one shares.
+    pub colocated_with: Option<Oid>,
+    pub checks: Vec<Check>,
+    pub uniques: Vec<UniqueConstraint>,
+    /// Its indexes, by oid, in order of creation.
+    pub indexes: Vec<Oid>,
+    /// Storage parameters as given, such as fillfactor.
+    pub options: Vec<(String, String)>,
+    /// What its rows reference.
+    #[serde(default)]
+    pub foreign_keys: Vec<ForeignKey>,
+    /// What a temporary table does at the end of a transaction.
+    #[serde(default)]
+    pub on_commit: Option<OnCommit>,
+    /// Of a materialized view.
+    #[serde(default)]
+    pub materialized: Option<Materialized>,
+    /// In the order of their names, in which they fire.
+    #[serde(default)]
+    pub triggers: Vec<Trigger>,
+    /// The composite type whose columns it has (CREATE TABLE … OF).
+    #[serde(default)]
+    pub of_type: Option<Oid>,
+    /// The tables that it inherits from, in the order in which they were named.
+    #[serde(default)]
+    pub parents: Vec<Oid>,
+    /// By what its rows are dealt out to partitions, if PARTITION BY says no more than that.
+    #[serde(default)]
+    pub partition_key: Option<PartitionKey>,
+    /// Of a partition of its only parent.
+    #[serde(default)]
+    pub partition_bound: Option<PartitionBound>,
+}
+
+impl Table {
+    /// The column with that attnum.
+    pub fn column(&self, attnum: i16) -> Option<&Column> {
+        self.columns.get(usize::try_from(attnum).ok()?.checked_sub(1)?)
+    }
+
+    /// The column of that name, unless dropped or hidden.
+    pub fn column_named(&self, name: &str) -> Option<&Column> {
+        self.visible_columns().find(|c| c.name == name)
+    }
+
+    /// The columns that a `*` shows.
+    pub fn visible_columns(&self) -> impl Iterator<Item = &Column> {
+        self.columns.iter().filter(|c| !c.dropped && !c.hidden)
+    }
+
+    /// The types of the stored row.
+    pub fn row_types(&self) -> Vec<SqlType> {
+        self.columns.iter().map(|c| c.ty).collect()
+    }
+
+    /// What the columns read as in rows that are too short to have them.
+    pub fn missing_values(&self) -> Vec<Datum> {
+        self.columns.iter().map(|c| c.missing.clone()).collect()
+    }
+
+    /// A materialized view as a view with the same query.
+    pub fn as_view(&self) -> Option<View> {
+        let query = self.materialized.as_ref()?.query.clone();
+        let columns = self.visible_columns().map(|column| (column.name.clone(), column.ty)).collect();
+        Some(View {
+            oid: self.oid,
+            schema: self.schema,
+            name: self.name.clone(),
+            columns,
+            query,
+            options: Vec::new(),
+            updatable: Vec::new(),
+            triggers: Vec::new(),
+            defaults: Vec::new(),
+        })
+    }
+
+    /// Whether its rows are in its partitions.
+    pub fn is_divided(&self) -> bool {
+        self.partition_key.as_ref().is_some_and(|key| key.is_divided)
+    }
+
+    /// The primary key.
+    pub fn primary_key(&self) -> Option<&UniqueConstraint> {
+        self.uniques.iter().find(|u| u.is_primary)
+    }
+
+    /// When a deferrable key is looked at; `None` for one that always holds.
+    pub fn timing_of(&self, unique: &UniqueConstraint) -> Option<ConstraintTiming> {
+        self.triggers.iter().find(|trigger| trigger.is_of_key() && trigger.oid == unique.oid)?.constraint
+    }
+
+    /// Takes away what looks at deferrable keys that are there no more.
+    pub fn forget_key_checks(&mut self) {
+        let Self { triggers, uniques, .. } = self;
+        triggers.retain(|trigger| !trigger.is_of_key() || uniques.iter().any(|unique| unique.oid == trigger.oid));
+    }
+}
+
+/// What the end of a transaction does to a temporary table.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum OnCommit {
+    DeleteRows,
+    Drop,
+}
