@@ -30,8 +30,8 @@ use self::doubts::Doubt;
 use self::flights::{Flight, Flights};
 use crate::error::WorkerError;
 use crate::locks::Held;
-use crate::participants::{Participant, Phase};
-use crate::writers::Writing;
+use crate::locks::writers::Writing;
+use crate::txn::participants::{Participant, Phase};
 
 /// Jobs that wait to be stamped; more wait in their senders.
 const QUEUE_MAX: usize = 4_096;

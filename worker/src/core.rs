@@ -13,16 +13,16 @@ use rpc::directory::{CoordinatorDirectory, WorkerDirectory};
 use rpc::worker_api::{PartitionRef, ReadAt, ReadContext};
 use storage::Engine;
 
-use crate::advisory::Advisory;
 use crate::commit::Pipeline;
 use crate::error::{Result, WorkerError};
-use crate::feed_source::Feeds;
-use crate::feed_target::Marks;
+use crate::index::feed_progress::Feeds;
+use crate::index::watermarks::Marks;
 use crate::locks::LockTable;
-use crate::participants::Participants;
+use crate::locks::advisory_holders::Advisory;
+use crate::locks::writers::Writers;
 use crate::sizes::Sizes;
-use crate::validation::Validator;
-use crate::writers::Writers;
+use crate::txn::participants::Participants;
+use crate::txn::validator::Validator;
 
 /// How long a request with a newer catalog version waits for the catalog.
 const CATALOG_WAIT: Duration = Duration::from_secs(5);

@@ -1,45 +1,34 @@
-//! One worker: serves the partitions that the catalog gives it.
+//! One worker: serves the partitions that the catalog assigns to it.
 //!
-//! - [`worker`]: the [`Worker`] itself; `core`: what its parts share, and who is let in.
-//! - `reads`, `scan`, `fragments`: what is read, and how a reader waits for what it must see.
-//! - `writes`, `entries`, `locks`, `commit`: from a request to the log, under locks, one sync for many.
-//! - `participants`, `transactions`: transactions that last longer than a call, or that several workers share; `explicit_locks`, `recovery`: what becomes of
-//!   them after a restart.
-//! - `feed_source`, `feed_log`, `feed_send`, `feed_target`: asynchronous indexes, from the log of the rows' owners to the owners of the entries.
-//! - `build_index`: a new local index. `storage_cleanup`, `heartbeat`, `sizes`, `tasks`: what goes on beside.
+//! | module | contents |
+//! | --- | --- |
+//! | [`worker`] | the [`Worker`]: start, shutdown, and the dispatch of each call of `rpc::worker_api` |
+//! | `core` | `Core`, which owns the state of all parts, and the checks that admit a request to a partition |
+//! | `read` | point reads, range reads, scans and plan fragments |
+//! | `txn` | the participant's side of transactions: writes, commit, prepare, serializable validation, recovery |
+//! | `locks` | row, table and advisory locks; deadlock detection |
+//! | `commit` | the commit pipeline: timestamps, group commit, and what happens when the log fails |
+//! | `index` | index entries, builds of local indexes, and the feeds of asynchronous indexes |
+//! | `sizes` | estimated rows and bytes of each partition |
+//! | `background` | periodic tasks |
+//! | `identity` | which worker of which cluster a data directory is; registration at the catalog |
 //!
-//! Invariant: the state changes by the log alone, and the log is written by the commit pipeline alone.
+//! A part's state and its operations are in separate files. `core` imports the state, which knows nothing of `Core`. The operations import `core`, and
+//! most of them are `impl Core` blocks. Each folder says which of its files are which.
+//!
+//! Invariant: stored state changes only through the log. Every append but those of `identity` goes through the commit pipeline.
 
-mod advisory;
-mod build_index;
+mod background;
 mod commit;
 mod core;
-mod deadlocks;
-mod entries;
 mod error;
-mod explicit_locks;
-mod feed_lag;
-mod feed_log;
-mod feed_send;
-mod feed_source;
-mod feed_target;
-mod fragments;
-mod gone_coordinators;
-mod heartbeat;
+mod identity;
+mod index;
 mod locks;
-mod participants;
-mod reads;
-mod recovery;
-mod scan;
+mod read;
 mod sizes;
-mod storage_cleanup;
-mod table_locks;
-mod tasks;
-mod transactions;
-mod validation;
+mod txn;
 pub mod worker;
-mod writers;
-mod writes;
 
 pub use error::WorkerError;
 pub use worker::Worker;

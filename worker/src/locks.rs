@@ -1,10 +1,16 @@
 //! Locks of rows, tables and advisory keys at this worker: first come first served, gone when nobody holds or wants them.
 //!
+//! State: this file has the lock table, built from [`shard`] and [`entry`]. [`writers`] tracks who writes each table, [`announcement`] marks a table that
+//! is being locked, and [`advisory_holders`] lists the sessions with advisory locks.
+//!
+//! Operations: [`tables`] (LOCK TABLE), [`advisory`] and [`deadlocks`]. Row locks are requested in [`crate::txn::protocol`] and
+//! [`crate::txn::writes`]. The lock modes and their conflicts are in [`rpc::locks`].
+//!
 //! # Invariants
 //!
 //! - No two hold one key in modes that conflict; an entry of the table exists exactly while its key is held.
 //! - A lock that is released goes straight to those who wait, in the order of [`entry`]: no wake-up is lost.
-//! - Who waits is in the list of waits, with what it waits for, until its wait is over: [`crate::deadlocks`] reads the list of all workers
+//! - Who waits is in the list of waits, with what it waits for, until its wait is over: [`crate::locks::deadlocks`] reads the list of all workers
 //!   and ends the wait of one in each cycle.
 
 use std::collections::HashMap;
@@ -22,8 +28,14 @@ use tokio::time::Instant;
 
 use crate::error::{Result, WorkerError};
 
+pub(crate) mod advisory;
+pub(crate) mod advisory_holders;
+pub(crate) mod announcement;
+pub(crate) mod deadlocks;
 mod entry;
 mod shard;
+pub(crate) mod tables;
+pub(crate) mod writers;
 
 pub(crate) use entry::Owner;
 use entry::{Entry, Request, Waiter};
@@ -120,7 +132,7 @@ pub(crate) struct LockTable {
     waits: Mutex<HashMap<WaitTicket, Wait>>,
     /// Somebody has begun to wait.
     waiting: Notify,
-    /// Tables that somebody locks or wants to ([`crate::table_locks`]).
+    /// Tables that somebody locks or wants to ([`crate::locks::tables`]).
     announced: Mutex<HashMap<RelationId, Announced>>,
     /// The number of these tables: no writer looks further when it is 0.
     announced_count: AtomicUsize,

@@ -1,6 +1,5 @@
 //! The worker: opened over a directory, registered at the catalog, called through [`WorkerApi`].
 
-pub(crate) mod identity;
 mod maintenance;
 
 use std::sync::Arc;
@@ -23,16 +22,17 @@ use storage::{Engine, EngineOptions};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use self::identity::Registered;
 use crate::commit::Pipeline;
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
-use crate::feed_source::Feeds;
-use crate::feed_target::Marks;
+use crate::identity::Registered;
+use crate::index::feed_progress::Feeds;
+use crate::index::watermarks::Marks;
 use crate::locks::LockTable;
-use crate::participants::Participants;
-use crate::scan::StorageScan;
+use crate::locks::advisory_holders::Advisory;
+use crate::read::scan::StorageScan;
 use crate::sizes::Sizes;
+use crate::txn::participants::Participants;
 
 /// A worker. Dropping it without [`Worker::shut_down`] is like a crash, except that what is queued is still written.
 #[derive(Debug)]
@@ -76,7 +76,7 @@ impl Worker {
             locks,
             writers: Arc::default(),
             participants,
-            advisory: crate::advisory::Advisory::default(),
+            advisory: Advisory::default(),
             validator: Arc::default(),
             sizes: Sizes::default(),
             feeds: Feeds::new(segment_bytes),
@@ -84,7 +84,7 @@ impl Worker {
         });
         core.recover_transactions().await?;
         let stop = CancellationToken::new();
-        let tasks = crate::tasks::start(&core, registered, &stop);
+        let tasks = crate::background::start(&core, registered, &stop);
         Ok(Arc::new(Self { core, tasks: parking_lot::Mutex::new(tasks), _stop_at_drop: stop.clone().drop_guard(), stop }))
     }
 
@@ -226,7 +226,7 @@ impl WorkerApi for Worker {
     }
 
     async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>) -> Answer<Vec<PartitionSize>> {
-        Ok(crate::sizes::sizes(&self.core, partitions).await)
+        Ok(crate::sizes::count::sizes(&self.core, partitions).await)
     }
 
     async fn maintain(&self, task: StorageTask) -> Answer<()> {

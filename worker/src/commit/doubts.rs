@@ -11,7 +11,7 @@ use common::ids::{RelationId, Timestamp};
 use parking_lot::Mutex;
 
 use crate::locks::Held;
-use crate::writers::Writing;
+use crate::locks::writers::Writing;
 
 /// One commit or prepare in doubt.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Sessions whose coordinator has gone: what they hold here is free within seconds.
 //!
 //! A coordinator says every second that its transactions and sessions live. One that is silent may only stand still and go on later, so that nothing is taken
-//! from it for a long while ([`crate::participants::IDLE_LIMIT`]), unless it is certain that nobody speaks for the session any more: each coordinator that the
+//! from it for a long while ([`crate::txn::participants::IDLE_LIMIT`]), unless it is certain that nobody speaks for the session any more: each coordinator that the
 //! catalog knows either says that the session is none of its own, or there is nobody left where it listened.
 
 use std::collections::HashSet;
@@ -12,8 +12,6 @@ use rpc::coordinator_api::CoordinatorApi;
 
 use crate::core::Core;
 
-/// After this silence the coordinators are asked.
-pub(crate) const DOUBTFUL: Duration = Duration::from_secs(2);
 /// How long one may take to answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(1);
 

@@ -1,4 +1,10 @@
 //! The worker's background tasks. All of them end when the stop token is cancelled.
+//!
+//! [`start`] lists them all. [`heartbeat`] has the periodic exchanges with the catalog, and [`storage_cleanup`] removes the rows of dropped relations.
+//! The other tasks are in the folders that they serve.
+
+mod heartbeat;
+mod storage_cleanup;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -8,8 +14,9 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::core::Core;
-use crate::worker::identity::Registered;
-use crate::{deadlocks, feed_source, heartbeat, storage_cleanup};
+use crate::identity::Registered;
+use crate::index::feed_source;
+use crate::locks::deadlocks;
 
 /// Between looks at transactions that are silent, and at decisions that the log has refused.
 const TEND: Duration = Duration::from_secs(1);

@@ -18,7 +18,7 @@
 //!
 //! A feed that fails while it holds more than [`BACKLOG_SEGMENTS`] of the log lets go of it. When all owners answer again it *rebuilds*: it takes
 //! a new snapshot as for a new index, sends every entry with the snapshot's timestamp, and then has the owners remove its older entries
-//! ([`crate::feed_target`]). Their watermarks stay where they were until then, so nobody who asks for a fresh index is given this one.
+//! ([`crate::index::feed_target`]). Their watermarks stay where they were until then, so nobody who asks for a fresh index is given this one.
 //!
 //! # Invariants
 //!
@@ -26,26 +26,24 @@
 //!   A saved position that the log no longer has means a rebuild.
 //! - Sending twice is harmless: entries carry their rows' commit timestamps.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use common::error::SqlError;
-use common::ids::{GroupId, LogPosition, Oid, RelationId, Timestamp};
-use parking_lot::Mutex;
+use common::ids::{GroupId, LogPosition, Oid, RelationId};
 use rpc::worker_api::ReadAt;
-use serde::{Deserialize, Serialize};
 use storage::{Frame, Record};
 use tokio_util::sync::CancellationToken;
 
 use crate::commit::Job;
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
-use crate::feed_lag::Reached;
-use crate::feed_log::{LogReader, Reread};
-use crate::feed_send::{Sender, Target};
-use crate::reads::read;
+use crate::index::feed_log::{LogReader, Reread};
+use crate::index::feed_progress::{BACKLOG_SEGMENTS, Reached, Saved};
+use crate::index::feed_send::{Sender, Target};
+use crate::read::read;
 
 /// Between looks at the log when there is nothing to send.
 const IDLE: Duration = Duration::from_millis(20);
@@ -55,68 +53,9 @@ const RETRY: Duration = Duration::from_millis(500);
 const OLD_WRITERS_LIMIT: Duration = Duration::from_secs(600);
 /// The position to restart from is made durable when it is this far behind.
 const SAVE_BYTES: u64 = 4 << 20;
-/// So many segments of the log are kept for a feed that fails.
-const BACKLOG_SEGMENTS: u64 = 4;
 /// Bytes of the log that are read at once.
 pub(crate) const READ_BYTES: usize = 1 << 20;
 const FEEDS_GROUP: GroupId = GroupId(0);
-/// Stands for the snapshot of an index while one is being chosen; the log is held meanwhile.
-const NOT_CHOSEN: Timestamp = Timestamp::MAX;
-
-/// What a feed has on disk.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-struct Saved {
-    /// The snapshot that the index was, or is to be, built from.
-    snapshot: Timestamp,
-    built: bool,
-    /// From where to read the log.
-    position: LogPosition,
-    /// The owners may have entries of this worker that the snapshot does not have.
-    #[serde(default)]
-    is_rebuild: bool,
-}
-
-impl Saved {
-    /// Without a snapshot and without a place in the log: it holds nothing.
-    const fn idle(is_rebuild: bool) -> Self {
-        Self { snapshot: NOT_CHOSEN, built: true, position: LogPosition(u64::MAX), is_rebuild }
-    }
-}
-
-/// What the feeds of this worker need to be kept, by the index's key space: an index that gets a new one is built anew.
-#[derive(Debug)]
-pub(crate) struct Feeds {
-    backlog_bytes_max: u64,
-    kept: Mutex<BTreeMap<RelationId, Saved>>,
-    reached: Mutex<HashMap<RelationId, Reached>>,
-}
-
-impl Feeds {
-    /// For a log with segments of this size.
-    pub(crate) fn new(segment_bytes: u64) -> Self {
-        Self { backlog_bytes_max: segment_bytes.saturating_mul(BACKLOG_SEGMENTS), kept: Mutex::default(), reached: Mutex::default() }
-    }
-
-    /// Whether the feed of an index holds more of the log, which ends at `end`, than one that fails may.
-    pub(crate) fn is_far_behind(&self, storage: RelationId, end: LogPosition) -> bool {
-        self.kept.lock().get(&storage).is_some_and(|saved| end.0.saturating_sub(saved.position.0) > self.backlog_bytes_max)
-    }
-
-    /// The oldest snapshot that a feed still has to scan.
-    pub(crate) fn oldest_pinned(&self) -> Option<Timestamp> {
-        self.kept.lock().values().filter(|saved| !saved.built).map(|saved| saved.snapshot).min()
-    }
-
-    /// How far the feed of an index is; unknown before the owners of its entries have answered once.
-    pub(crate) fn reached(&self, storage: RelationId) -> Option<Reached> {
-        self.reached.lock().get(&storage).copied()
-    }
-
-    /// `None` for an index without a snapshot yet: whoever was choosing one may have been stopped.
-    fn get(&self, storage: RelationId) -> Option<Saved> {
-        self.kept.lock().get(&storage).copied().filter(|saved| saved.snapshot != NOT_CHOSEN)
-    }
-}
 
 fn saved_key(storage: RelationId) -> Bytes {
     [b"index_feed/".as_slice(), &storage.0.to_be_bytes()].concat().into()

@@ -5,85 +5,22 @@
 //!
 //! The locks are in memory only. After a restart the worker grants none until it has collected from the coordinators those that are held.
 
-use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, OnceLock};
+use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use parking_lot::Mutex;
 use rpc::coordinator_api::{CoordinatorApi, SessionLock};
 use rpc::grpc::CoordinatorClient;
 use rpc::locks::{AdvisoryKey, LockMode, LockWait, ModeSet, WaitLimit};
-use tokio::sync::OnceCell;
 
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
-use crate::gone_coordinators::DOUBTFUL;
+use crate::locks::advisory_holders::{Locked, SILENCE_MAX};
 use crate::locks::{Held, LockKey, Owner};
 
-/// A session whose coordinator is silent for this long has no locks any more.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Between attempts to collect the locks of a coordinator.
 const COLLECT_PAUSE: Duration = Duration::from_millis(200);
-
-#[derive(Debug)]
-struct Locked {
-    held: Held,
-    keys: HashSet<AdvisoryKey>,
-    heard: Duration,
-}
-
-/// The sessions that hold advisory locks here.
-#[derive(Debug, Default)]
-pub(crate) struct Advisory {
-    sessions: Mutex<HashMap<i32, Locked>>,
-    /// Set once the locks from before the start are held again.
-    recovered: OnceCell<()>,
-    /// When the wait for coordinators that do not answer ends.
-    collect_until: OnceLock<tokio::time::Instant>,
-}
-
-impl Advisory {
-    /// All keys that are locked.
-    pub(crate) fn keys(&self) -> HashSet<AdvisoryKey> {
-        self.sessions.lock().values().flat_map(|locked| locked.keys.iter().copied()).collect()
-    }
-
-    /// Notes that sessions live.
-    pub(crate) fn keep(&self, sessions: &[i32], now: Duration) {
-        let mut all = self.sessions.lock();
-        for session in sessions {
-            if let Some(locked) = all.get_mut(session) {
-                locked.heard = now;
-            }
-        }
-    }
-
-    /// Lets go of all that a session has.
-    pub(crate) fn end(&self, session: i32) {
-        let ended = self.sessions.lock().remove(&session);
-        drop(ended);
-    }
-
-    /// The sessions that were not spoken of for so long.
-    pub(crate) fn silent(&self, now: Duration, limit: Duration) -> Vec<i32> {
-        let all = self.sessions.lock();
-        all.iter().filter(|(_, locked)| now.saturating_sub(locked.heard) > limit).map(|(session, _)| *session).collect()
-    }
-
-    /// Lets go of what sessions have that nobody speaks of, or that are `gone`.
-    pub(crate) fn forget_silent(&self, now: Duration, gone: &HashSet<i32>) {
-        let is_silent = |session: &i32, locked: &Locked| {
-            let silence = now.saturating_sub(locked.heard);
-            silence > SILENCE_MAX || (silence > DOUBTFUL && gone.contains(session))
-        };
-        let silent: Vec<Locked> =
-            self.sessions.lock().extract_if(|session, locked| is_silent(session, locked)).map(|(_, locked)| locked).collect();
-        if !silent.is_empty() {
-            tracing::info!(sessions = silent.len(), "advisory locks go: the coordinator of their sessions is silent");
-        }
-    }
-}
 
 /// The locks of a coordinator's sessions; none if the coordinator is gone.
 async fn locks_of(coordinator: &CoordinatorClient) -> Vec<SessionLock> {

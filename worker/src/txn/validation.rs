@@ -35,128 +35,18 @@
 //! A vote outlives a restart; what its transaction has read does not. Until such a vote is decided, which takes seconds, it counts as having read
 //! everything here.
 
-use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use common::ids::{RelationId, Timestamp, TransactionId};
-use parking_lot::Mutex;
-use partition::range_set::RangeSet;
 use rpc::worker_api::{PartitionReads, Validation};
 use storage::{ScanEnd, ScanRange};
-use tokio::sync::Notify;
 
 use crate::core::Core;
-use crate::entries::with_prefix;
 use crate::error::{Result, WorkerError};
-use crate::reads::read;
-use crate::scan::stored_key;
-
-/// How long one waits for the outcome of an older transaction before it fails.
-const OUTCOME_WAIT: Duration = Duration::from_secs(2);
-
-/// Keys by relation.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct KeySets(HashMap<RelationId, RangeSet>);
-
-impl KeySets {
-    pub(crate) fn add_key(&mut self, relation: RelationId, key: &[u8]) {
-        self.0.entry(relation).or_default().add_key(key);
-    }
-
-    fn add(&mut self, relation: RelationId, lo: Bytes, hi: Option<Bytes>) {
-        self.0.entry(relation).or_default().add(lo, hi);
-    }
-
-    fn overlaps(&self, other: &Self) -> bool {
-        self.0.iter().any(|(relation, set)| other.0.get(relation).is_some_and(|other| set.overlaps(other)))
-    }
-}
-
-/// What a transaction in its commit has read.
-#[derive(Debug)]
-enum Reads {
-    Keys(KeySets),
-    Everything,
-}
-
-#[derive(Debug)]
-struct Footprint {
-    reads: Reads,
-    writes: KeySets,
-}
-
-impl Footprint {
-    fn conflicts(&self, other: &Self) -> bool {
-        let reads = |reader: &Self, writer: &Self| match &reader.reads {
-            Reads::Keys(keys) => keys.overlaps(&writer.writes),
-            Reads::Everything => !writer.writes.0.is_empty(),
-        };
-        reads(self, other) || reads(other, self)
-    }
-}
-
-/// The serializable transactions that are committing here.
-#[derive(Debug, Default)]
-pub(crate) struct Validator {
-    entered: Mutex<BTreeMap<TransactionId, Footprint>>,
-    /// Signals that one has left.
-    left: Notify,
-}
-
-/// One of them, until it is dropped.
-#[derive(Debug)]
-pub(crate) struct Entered {
-    validator: Arc<Validator>,
-    id: TransactionId,
-}
-
-impl Validator {
-    async fn enter(self: &Arc<Self>, id: TransactionId, footprint: Footprint) -> Result<Entered> {
-        let enters = async {
-            let mut footprint = footprint;
-            loop {
-                let left = self.left.notified();
-                tokio::pin!(left);
-                left.as_mut().enable();
-                footprint = match self.try_enter(id, footprint)? {
-                    Ok(entered) => return Ok(entered),
-                    Err(footprint) => footprint,
-                };
-                left.await;
-            }
-        };
-        tokio::time::timeout(OUTCOME_WAIT, enters).await.unwrap_or(Err(WorkerError::Serialization))
-    }
-
-    /// `Ok(Err)`: an older transaction is in the way.
-    fn try_enter(self: &Arc<Self>, id: TransactionId, footprint: Footprint) -> Result<Result<Entered, Footprint>> {
-        let mut entered = self.entered.lock();
-        let youngest = entered.iter().rev().find(|(other, there)| **other != id && there.conflicts(&footprint)).map(|(other, _)| *other);
-        match youngest {
-            Some(other) if other > id => Err(WorkerError::Serialization),
-            Some(_) => Ok(Err(footprint)),
-            None => {
-                entered.insert(id, footprint);
-                Ok(Ok(Entered { validator: Arc::clone(self), id }))
-            }
-        }
-    }
-
-    /// Enters a vote that was found in the log.
-    pub(crate) fn enter_recovered(self: &Arc<Self>, id: TransactionId) -> Entered {
-        self.entered.lock().insert(id, Footprint { reads: Reads::Everything, writes: KeySets::default() });
-        Entered { validator: Arc::clone(self), id }
-    }
-}
-
-impl Drop for Entered {
-    fn drop(&mut self) {
-        self.validator.entered.lock().remove(&self.id);
-        self.validator.left.notify_waiters();
-    }
-}
+use crate::index::entries::{stored_key, with_prefix};
+use crate::read::read;
+use crate::txn::validator::{Entered, Footprint, KeySets, Reads};
 
 impl Core {
     /// Steps 1 and 2, for a transaction that is about to commit or to vote. Its keys stay protected until the answer is dropped.
@@ -244,7 +134,7 @@ fn places(part: &PartitionReads) -> Vec<(Bytes, Option<Bytes>)> {
         return part.ranges.clone();
     }
     let partition = part.partition.id;
-    let end = || partition::range::successor(&crate::entries::partition_prefix(partition));
+    let end = || partition::range::successor(&crate::index::entries::partition_prefix(partition));
     let placed = |(lo, hi): &(Bytes, Option<Bytes>)| {
         (with_prefix(partition, lo), hi.as_ref().map_or_else(end, |hi| Some(with_prefix(partition, hi))))
     };

@@ -9,7 +9,7 @@
 //! A source that has let go of its log rebuilds: it sends all its entries as of one snapshot, and this worker then removes the source's older
 //! entries. The changes between the old watermark and that snapshot never arrive, so the index is not fresh for any timestamp in this [`Gap`].
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,15 +17,14 @@ use bytes::Bytes;
 use catalog::objects::Index;
 use catalog::state::CatalogState;
 use common::ids::{CatalogVersion, GroupId, Oid, RelationId, Timestamp, WorkerId};
-use parking_lot::Mutex;
 use rpc::worker_api::IndexFeedRequest;
 use storage::{Change, Frame, Record};
-use tokio::sync::watch;
 
 use crate::commit::Job;
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
-use crate::scan::stored_key;
+use crate::index::entries::stored_key;
+use crate::index::watermarks::{Gap, Mark, Source, Turn};
 
 /// Where watermarks are kept.
 const MARKS_GROUP: GroupId = GroupId(0);
@@ -33,55 +32,6 @@ const MARKS_GROUP: GroupId = GroupId(0);
 pub(crate) const SOURCE_GROUP: GroupId = GroupId(0);
 /// The longest wait for freshness that a caller may ask for.
 const FRESH_WAIT_MAX: Duration = Duration::from_secs(60);
-
-type Source = (WorkerId, GroupId);
-
-/// The lock of who takes a batch for an index from a source.
-type Turn = Arc<tokio::sync::Mutex<()>>;
-
-/// How far one source has fed one index.
-#[derive(Clone, Debug)]
-struct Mark {
-    watermark: Timestamp,
-    gap: Gap,
-    turn: Turn,
-}
-
-/// The snapshots strictly between these see the entries as of `from`.
-#[derive(Clone, Copy, Debug, Default)]
-struct Gap {
-    from: Timestamp,
-    to: Timestamp,
-}
-
-impl Gap {
-    /// Whether a reader that needs the commits up to `at` may be in it. None is once the oldest snapshot has passed it.
-    fn has(self, at: Timestamp, oldest: Timestamp) -> bool {
-        self.from < at && at < self.to && oldest < self.to
-    }
-
-    fn encode(self) -> Bytes {
-        [self.from.0.to_be_bytes(), self.to.0.to_be_bytes()].concat().into()
-    }
-
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let (from, to) = bytes.split_first_chunk()?;
-        Some(Self { from: Timestamp(u64::from_be_bytes(*from)), to: Timestamp(u64::from_be_bytes(to.try_into().ok()?)) })
-    }
-}
-
-/// The watermarks of the indexes whose partitions are here, by the index's key space.
-#[derive(Debug)]
-pub(crate) struct Marks {
-    known: Mutex<HashMap<(RelationId, Source), Mark>>,
-    moved: watch::Sender<()>,
-}
-
-impl Default for Marks {
-    fn default() -> Self {
-        Self { known: Mutex::default(), moved: watch::channel(()).0 }
-    }
-}
 
 const MARK_PREFIX: &[u8] = b"index_mark/";
 const GAP_PREFIX: &[u8] = b"index_gap/";

@@ -10,10 +10,10 @@ use storage::{RecoveredTransaction, TransactionState};
 
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
-use crate::explicit_locks::ExplicitLocks;
 use crate::locks::{Held, LockKey, Owner};
-use crate::participants::{Participant, Phase};
-use crate::transactions::{LAST_STAGE, abort_frame};
+use crate::txn::explicit_locks::ExplicitLocks;
+use crate::txn::participants::{Participant, Phase};
+use crate::txn::protocol::{LAST_STAGE, abort_frame};
 
 impl Core {
     /// Takes up what was open when the worker stopped: transactions without a prepare are aborted, the others get their locks back.

@@ -20,8 +20,8 @@ use storage::{Change, Frame, ReadOutcome, Record};
 
 use crate::commit::{Job, STAMP};
 use crate::core::{Core, OwnedPartition};
-use crate::entries::{Entry, EntryMaker, table_key};
 use crate::error::{Result, WorkerError};
+use crate::index::entries::{Entry, EntryMaker, table_key};
 use crate::locks::{Held, LockKey};
 
 /// How long transactions from before the index may take to end.
@@ -149,7 +149,7 @@ impl Build<'_> {
         group: GroupId,
         records: BTreeMap<Timestamp, Vec<Change>>,
         held: Held,
-        writing: crate::writers::Writing,
+        writing: crate::locks::writers::Writing,
     ) -> Result<()> {
         if records.is_empty() {
             return Ok(());

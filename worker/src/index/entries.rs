@@ -5,7 +5,7 @@ use catalog::objects::{Index, IndexScope, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::{Oid, PartitionId, RelationId, TransactionId};
-use common::row::{RowReader, encode_row};
+use common::row::{Field as StoredField, RowError, RowReader, encode_row};
 use common::types::{Scalar, SqlType};
 use partition::key::KeySchema;
 use query::stored_expression::IndexedValues;
@@ -137,9 +137,13 @@ impl EntryMaker {
 
 /// The table key in an entry's value.
 pub(crate) fn table_key(value: &[u8]) -> Result<Bytes> {
-    use common::row::{Field, RowError};
-    match RowReader::new(value)?.next_field(Scalar::Bytea.into())? {
-        Some(Field::Bytea(key)) => Ok(Bytes::copy_from_slice(key)),
+    stored_key(value).map(Bytes::copy_from_slice)
+}
+
+/// The table key in an entry's value, without a copy.
+pub(crate) fn stored_key(entry: &[u8]) -> Result<&[u8]> {
+    match RowReader::new(entry)?.next_field(Scalar::Bytea.into())? {
+        Some(StoredField::Bytea(key)) => Ok(key),
         _ => Err(RowError::Malformed("index entry without a table key").into()),
     }
 }

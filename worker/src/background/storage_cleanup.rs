@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::commit::Job;
 use crate::core::Core;
 use crate::error::Result;
-use crate::reads::read;
+use crate::read::read;
 
 /// Between looks.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -9,51 +9,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::state::CatalogState;
-use common::ids::{GroupId, Oid, OwnWrites, PartitionId, RelationId, Timestamp, TransactionId};
+use common::ids::{GroupId, Oid, OwnWrites, RelationId, Timestamp, TransactionId};
 use rpc::locks::{LockMode, LockWait};
 use rpc::worker_api::{PartitionWrites, Precondition, RowWrite, WriteOutcome};
-use storage::{Change, Engine, Frame, Gap, ReadOutcome, Record};
+use storage::{Change, Engine, Gap, ReadOutcome};
 
 use crate::core::Core;
-use crate::entries::{Entry, EntryMaker, local_makers, table_key};
 use crate::error::{Result, WorkerError};
+use crate::index::entries::{Entry, EntryMaker, local_makers, table_key};
 use crate::locks::{Held, LockKey};
 use crate::sizes::SizeChange;
-use crate::validation::KeySets;
+use crate::txn::plan::Plan;
 
 /// More rows than this are planned away from the runtime's threads.
 const INLINE_ROWS: usize = 128;
-
-/// What a request comes to.
-#[derive(Debug, Default)]
-pub(crate) struct Plan {
-    groups: BTreeMap<GroupId, Vec<Change>>,
-    pub(crate) sizes: Vec<(PartitionId, SizeChange)>,
-}
-
-impl Plan {
-    /// Whether there is nothing to write.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.groups.is_empty()
-    }
-
-    /// Adds the keys that it writes.
-    pub(crate) fn add_keys(&self, keys: &mut KeySets) {
-        for change in self.groups.values().flatten() {
-            keys.add_key(change.relation, &change.key);
-        }
-    }
-
-    /// Whether it writes this key.
-    pub(crate) fn writes(&self, relation: RelationId, key: &[u8]) -> bool {
-        self.groups.values().flatten().any(|change| change.relation == relation && change.key == key)
-    }
-
-    /// As a frame of one record for each group.
-    pub(crate) fn frame(self, record: impl Fn(Vec<Change>) -> Record) -> Frame {
-        self.groups.into_iter().map(|(group, changes)| (group, record(changes))).collect()
-    }
-}
 
 /// How planning ended.
 pub(crate) enum Planned {

@@ -15,9 +15,9 @@ use serde::{Deserialize, Serialize};
 use storage::{Engine, Record};
 
 use crate::error::{Result, WorkerError};
+use crate::locks::announcement::AnnouncedTable;
 use crate::locks::{Held, LockKey, LockTable};
-use crate::table_locks::AnnouncedTable;
-use crate::writes::Plan;
+use crate::txn::plan::Plan;
 
 /// Memory for the keys of one transaction.
 const KEY_BYTES_MAX: usize = 1 << 20;

@@ -9,7 +9,7 @@ use common::ids::Timestamp;
 use tokio_util::sync::CancellationToken;
 
 use crate::core::Core;
-use crate::worker::identity::Registered;
+use crate::identity::Registered;
 
 /// Between signs of life; the catalog waits for three of them.
 const HEARTBEAT: Duration = Duration::from_secs(2);

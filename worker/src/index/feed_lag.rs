@@ -2,27 +2,18 @@
 
 use std::sync::Arc;
 
-use common::ids::{LogPosition, Timestamp};
+use common::ids::LogPosition;
 use rpc::worker_api::IndexLag;
 use storage::StorageError;
 
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
-use crate::feed_log::LogReader;
-use crate::feed_source::READ_BYTES;
-use crate::reads::read;
+use crate::index::feed_log::LogReader;
+use crate::index::feed_source::READ_BYTES;
+use crate::read::read;
 
 /// Changes are counted in so much of the log; the lag of an index that is further behind is larger than what is told.
 const COUNTED_BYTES_MAX: u64 = 64 << 20;
-
-/// What a feed has reached.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Reached {
-    /// All owners of entries have every commit at or below it.
-    pub(crate) watermark: Timestamp,
-    /// Every commit above it stands behind this place of the log.
-    pub(crate) position: LogPosition,
-}
 
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::index_lag`].

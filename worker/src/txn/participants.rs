@@ -9,6 +9,7 @@
 //! - The outcome is final when the log says so; the log takes the first decision.
 
 use std::collections::{HashMap, HashSet, VecDeque};
+use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
@@ -20,16 +21,18 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::{Result, WorkerError};
-use crate::explicit_locks::ExplicitLocks;
+use crate::locks::announcement::AnnouncedTable;
+use crate::locks::writers::Writing;
 use crate::locks::{Held, LockTable, Owner};
 use crate::sizes::SizeChange;
-use crate::table_locks::AnnouncedTable;
-use crate::validation::{Entered, KeySets};
-use crate::writers::Writing;
-use crate::writes::Plan;
+use crate::txn::explicit_locks::ExplicitLocks;
+use crate::txn::plan::Plan;
+use crate::txn::validator::{Entered, KeySets};
 
 /// A participant that has not voted and is not heard of for this long is aborted.
 pub(crate) const IDLE_LIMIT: Duration = Duration::from_secs(10);
+/// After this much silence about a session, the worker asks the coordinators whether it still exists.
+pub(crate) const DOUBTFUL: Duration = Duration::from_secs(2);
 /// Ended transactions that are remembered to refuse their late calls.
 const ENDED_MAX: usize = 16_384;
 
@@ -330,5 +333,14 @@ impl Participants {
                 ended.outcomes.remove(&oldest);
             }
         }
+    }
+}
+
+/// Does the work of a call, unless the transaction is aborted meanwhile.
+pub(crate) async fn unless_aborted<T>(participant: &Participant, work: impl Future<Output = Result<T>>) -> Result<T> {
+    tokio::select! {
+        biased;
+        () = participant.aborting.cancelled() => Err(WorkerError::TransactionEnded(participant.id)),
+        done = work => done,
     }
 }

@@ -17,9 +17,9 @@ use rpc::worker_api::{FoundRow, GetRequest, LockMode, LockRequest, RangeRequest,
 use storage::{Engine, ReadOutcome, ScanEnd, ScanRange};
 
 use crate::core::{Core, OwnedPartition, is_local_index};
-use crate::entries::{PARTITION_PREFIX, partition_prefix, with_prefix};
-use crate::error::{Result, WorkerError};
-use crate::sizes::after;
+use crate::error::Result;
+use crate::index::entries::{PARTITION_PREFIX, partition_prefix, with_prefix};
+use crate::read::{after, read};
 
 /// More keys, or a higher limit, than this are read away from the runtime's threads.
 const INLINE_ROWS: usize = 256;
@@ -29,14 +29,6 @@ const RANGE_ROWS_MAX: usize = 65_536;
 const RANGE_BYTES_MAX: usize = 1 << 20;
 /// How often a read of the newest state begins before it asks the oracle for a snapshot, which nothing overtakes.
 const NEWEST_ATTEMPTS: u32 = 3;
-
-/// Runs a read: here when it is short, on a thread that may block otherwise.
-pub(crate) async fn read<T: Send + 'static>(is_short: bool, work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    if is_short {
-        return work();
-    }
-    common::tasks::blocking(work).await.map_err(|error| WorkerError::Background(error.to_string()))?
-}
 
 /// A read that a prepared transaction can interrupt.
 trait Reader: Send + 'static {

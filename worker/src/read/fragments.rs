@@ -6,7 +6,7 @@ use rpc::worker_api::{BatchStream, FragmentRequest};
 
 use crate::core::Core;
 use crate::error::Result;
-use crate::scan::StorageScan;
+use crate::read::scan::StorageScan;
 
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::fragment`].

@@ -1,9 +1,9 @@
 //! LOCK TABLE. Ordinary statements pay nothing for it while nobody uses it.
 //!
 //! A table is locked at each worker that has partitions of it, one worker after the other. Only the modes that LOCK TABLE asks for are in the
-//! lock table; that somebody writes the table is known from [`crate::writers`] already. So at one worker:
+//! lock table; that somebody writes the table is known from [`crate::locks::writers`] already. So at one worker:
 //!
-//! 1. Who locks the table announces it ([`LockTable::announce_table`]). From now on every writer, and everybody who locks rows, takes ROW
+//! 1. Who locks the table announces it ([`super::LockTable::announce_table`]). From now on every writer, and everybody who locks rows, takes ROW
 //!    EXCLUSIVE or ROW SHARE on the table too ([`Core::enter_table`]), and so waits in the same queue as everybody else.
 //! 2. It takes its mode in the lock table.
 //! 3. A mode that no writer may be beside waits for the writers that were there before the announcement; they are entered before they look
@@ -23,31 +23,10 @@ use tokio::time::Instant;
 
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
-use crate::locks::{Held, LockKey, LockTable, Owner};
-use crate::transactions::unless_aborted;
-use crate::writers::Writing;
-
-/// Somebody locks a table, or is about to.
-#[derive(Debug)]
-pub(crate) struct AnnouncedTable {
-    locks: Arc<LockTable>,
-    relation: RelationId,
-    closes: bool,
-}
-
-impl AnnouncedTable {
-    /// Announces it; one that `closes` keeps readers out too.
-    pub(crate) fn new(locks: &Arc<LockTable>, relation: RelationId, closes: bool) -> Self {
-        locks.announce_table(relation, closes);
-        Self { locks: Arc::clone(locks), relation, closes }
-    }
-}
-
-impl Drop for AnnouncedTable {
-    fn drop(&mut self) {
-        self.locks.withdraw_table(self.relation, self.closes);
-    }
-}
+use crate::locks::announcement::AnnouncedTable;
+use crate::locks::writers::Writing;
+use crate::locks::{Held, LockKey, Owner};
+use crate::txn::participants::unless_aborted;
 
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::lock_table`].

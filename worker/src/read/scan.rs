@@ -16,8 +16,7 @@ use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
 use common::error::{Report, SqlError};
 use common::ids::{GroupId, OwnWrites, RelationId, Timestamp, TransactionId};
-use common::row::{Field as StoredField, RowError, RowReader, encode_row};
-use common::types::Scalar;
+use common::row::encode_row;
 use datafusion::error::DataFusionError;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -32,10 +31,9 @@ use rpc::worker_api::ReadContext;
 use storage::{Piece, Progress, ReadOutcome, RowColumn, RowColumns, RowLayout, ScanEnd, ScanRange, View};
 
 use crate::core::Core;
-use crate::entries::{partition_prefix, with_prefix};
 use crate::error::{Result, WorkerError};
-use crate::reads::read;
-use crate::sizes::after;
+use crate::index::entries::{partition_prefix, stored_key, with_prefix};
+use crate::read::{after, read};
 
 /// Rows of a batch.
 const BATCH_ROWS: usize = 8_192;
@@ -440,14 +438,6 @@ impl Visit<'_> {
                 self.pass(entry_key)
             }
         }
-    }
-}
-
-/// The table key in an entry's value, without a copy.
-pub(crate) fn stored_key(entry: &[u8]) -> Result<&[u8]> {
-    match RowReader::new(entry)?.next_field(Scalar::Bytea.into())? {
-        Some(StoredField::Bytea(key)) => Ok(key),
-        _ => Err(RowError::Malformed("index entry without a table key").into()),
     }
 }
 

@@ -1,7 +1,6 @@
 //! The protocol of [`rpc::worker_api`] at this worker: locks, provisional writes, commit, votes and decisions.
 
 use std::collections::HashSet;
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,10 +18,10 @@ use tokio::sync::OwnedMutexGuard;
 use crate::commit::{Job, STAMP};
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
-use crate::gone_coordinators::DOUBTFUL;
 use crate::locks::{Held, LockKey, Owner};
-use crate::participants::{IDLE_LIMIT, Participant, Phase};
-use crate::writes::{Plan, Planned, plan};
+use crate::txn::participants::{DOUBTFUL, IDLE_LIMIT, Participant, Phase, unless_aborted};
+use crate::txn::plan::Plan;
+use crate::txn::writes::{Planned, plan};
 
 /// Where the log says what is about a transaction as a whole.
 const TRANSACTIONS_GROUP: GroupId = GroupId(0);
@@ -425,7 +424,7 @@ impl Core {
         planned
     }
 
-    /// Validates the commit or vote of a serializable transaction; see [`crate::validation`].
+    /// Validates the commit or vote of a serializable transaction; see [`crate::txn::validation`].
     async fn validate_for(self: &Arc<Self>, participant: &Participant, validation: Option<Validation>, plan: &Plan) -> Result<()> {
         let Some(validation) = validation else { return Ok(()) };
         let mut writes = participant.written();
@@ -515,14 +514,5 @@ fn vote_in(phase: Phase) -> Result<Option<Vote>> {
         Phase::Ended(outcome) => Ok(Some(Vote::Decided(outcome))),
         Phase::InDoubt => Err(WorkerError::InDoubt),
         Phase::Open | Phase::Writing | Phase::Busy => Ok(None),
-    }
-}
-
-/// Does the work of a call, unless the transaction is aborted meanwhile.
-pub(crate) async fn unless_aborted<T>(participant: &Participant, work: impl Future<Output = Result<T>>) -> Result<T> {
-    tokio::select! {
-        biased;
-        () = participant.aborting.cancelled() => Err(WorkerError::TransactionEnded(participant.id)),
-        done = work => done,
     }
 }

@@ -12,9 +12,9 @@ use rpc::worker_api::{IndexFeedChange, IndexFeedRequest, PartitionRef};
 use storage::Change;
 
 use crate::core::Core;
-use crate::entries::{Entry, EntryMaker};
 use crate::error::{Result, WorkerError};
-use crate::feed_target::SOURCE_GROUP;
+use crate::index::entries::{Entry, EntryMaker};
+use crate::index::feed_target::SOURCE_GROUP;
 
 /// Changes of one message.
 const MESSAGE_CHANGES: usize = 4_096;

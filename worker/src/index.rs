@@ -1,0 +1,21 @@
+//! Secondary indexes.
+//!
+//! [`entries`] computes a row's index entries. Local indexes are maintained with each write ([`crate::txn::writes`]); [`build`] fills a new one.
+//!
+//! An asynchronous global index is maintained by *feeds*. Each worker that owns rows of the table reads its own log, and sends the changes to the
+//! workers that own the entries. A failing feed retains at most four log segments; after that, its entries are rebuilt from a snapshot.
+//!
+//! | side | state | operations |
+//! | --- | --- | --- |
+//! | owner of the rows | [`feed_progress`] | [`feed_source`] runs the feed, [`feed_log`] reads the log, [`feed_send`] sends, [`feed_lag`] reports the lag |
+//! | owner of the entries | [`watermarks`] | [`feed_target`] applies the changes and answers freshness checks |
+
+pub(crate) mod build;
+pub(crate) mod entries;
+pub(crate) mod feed_lag;
+pub(crate) mod feed_log;
+pub(crate) mod feed_progress;
+pub(crate) mod feed_send;
+pub(crate) mod feed_source;
+pub(crate) mod feed_target;
+pub(crate) mod watermarks;

@@ -1,0 +1,79 @@
+//! The progress of this worker's index feeds: the log position and snapshot that each one holds, and the watermark that it has reached.
+//!
+//! [`super::feed_source`] updates it.
+
+use std::collections::{BTreeMap, HashMap};
+
+use common::ids::{LogPosition, RelationId, Timestamp};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+/// So many segments of the log are kept for a feed that fails.
+pub(super) const BACKLOG_SEGMENTS: u64 = 4;
+
+/// Stands for the snapshot of an index while one is being chosen; the log is held meanwhile.
+const NOT_CHOSEN: Timestamp = Timestamp::MAX;
+
+/// What a feed has on disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Saved {
+    /// The snapshot that the index was, or is to be, built from.
+    pub(super) snapshot: Timestamp,
+    pub(super) built: bool,
+    /// From where to read the log.
+    pub(super) position: LogPosition,
+    /// The owners may have entries of this worker that the snapshot does not have.
+    #[serde(default)]
+    pub(super) is_rebuild: bool,
+}
+
+impl Saved {
+    /// Without a snapshot and without a place in the log: it holds nothing.
+    pub(super) const fn idle(is_rebuild: bool) -> Self {
+        Self { snapshot: NOT_CHOSEN, built: true, position: LogPosition(u64::MAX), is_rebuild }
+    }
+}
+
+/// What the feeds of this worker need to be kept, by the index's key space: an index that gets a new one is built anew.
+#[derive(Debug)]
+pub(crate) struct Feeds {
+    pub(super) backlog_bytes_max: u64,
+    pub(super) kept: Mutex<BTreeMap<RelationId, Saved>>,
+    pub(super) reached: Mutex<HashMap<RelationId, Reached>>,
+}
+
+impl Feeds {
+    /// For a log with segments of this size.
+    pub(crate) fn new(segment_bytes: u64) -> Self {
+        Self { backlog_bytes_max: segment_bytes.saturating_mul(BACKLOG_SEGMENTS), kept: Mutex::default(), reached: Mutex::default() }
+    }
+
+    /// Whether the feed of an index holds more of the log, which ends at `end`, than one that fails may.
+    pub(crate) fn is_far_behind(&self, storage: RelationId, end: LogPosition) -> bool {
+        self.kept.lock().get(&storage).is_some_and(|saved| end.0.saturating_sub(saved.position.0) > self.backlog_bytes_max)
+    }
+
+    /// The oldest snapshot that a feed still has to scan.
+    pub(crate) fn oldest_pinned(&self) -> Option<Timestamp> {
+        self.kept.lock().values().filter(|saved| !saved.built).map(|saved| saved.snapshot).min()
+    }
+
+    /// How far the feed of an index is; unknown before the owners of its entries have answered once.
+    pub(crate) fn reached(&self, storage: RelationId) -> Option<Reached> {
+        self.reached.lock().get(&storage).copied()
+    }
+
+    /// `None` for an index without a snapshot yet: whoever was choosing one may have been stopped.
+    pub(super) fn get(&self, storage: RelationId) -> Option<Saved> {
+        self.kept.lock().get(&storage).copied().filter(|saved| saved.snapshot != NOT_CHOSEN)
+    }
+}
+
+/// What a feed has reached.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Reached {
+    /// All owners of entries have every commit at or below it.
+    pub(crate) watermark: Timestamp,
+    /// Every commit above it stands behind this place of the log.
+    pub(crate) position: LogPosition,
+}

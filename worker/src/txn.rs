@@ -1,0 +1,28 @@
+//! Transactions at this worker.
+//!
+//! A transaction that writes at one worker commits with one message. One that writes at several takes one round of prepares: it is committed once all
+//! prepares are durable, and its commit timestamp is the largest prepare timestamp. A worker remembers a commit until every other participant has
+//! reported, through the catalog, that its prepares up to that timestamp are decided.
+//!
+//! State:
+//! - [`participants`]: the open transactions, with their phases and locks.
+//! - [`plan`]: the changes that one write request amounts to.
+//! - [`explicit_locks`]: the locks that a prepare saves because its writes do not imply them.
+//! - [`validator`]: the read and write sets of serializable transactions that are committing.
+//!
+//! Operations:
+//! - [`protocol`]: lock, write, undo, commit, prepare and decide; resolving a prepared transaction without its coordinator.
+//! - [`writes`]: checks a request's preconditions and adds its local index entries.
+//! - [`validation`]: the commit check of serializable transactions.
+//! - [`recovery`]: transactions that were undecided at a restart.
+//! - [`gone_coordinators`]: finds the sessions whose coordinator has died.
+
+pub(crate) mod explicit_locks;
+pub(crate) mod gone_coordinators;
+pub(crate) mod participants;
+pub(crate) mod plan;
+pub(crate) mod protocol;
+pub(crate) mod recovery;
+pub(crate) mod validation;
+pub(crate) mod validator;
+pub(crate) mod writes;
