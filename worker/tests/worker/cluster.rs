@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::changes::{self, Change};
 use catalog::client::CatalogCache;
 use catalog::objects::{
     Column, Index, IndexColumn, IndexScope, IndexState, Inheritance, Maintenance, PartitionMap, PartitionMethod, PartitionPolicy,
@@ -14,6 +13,7 @@ use catalog::objects::{
 };
 use catalog::placement;
 use catalog::service::CatalogService;
+use catalog::state::changes::{self, Change};
 use catalog::state::{CatalogState, PUBLIC_SCHEMA};
 use common::clock::{Clock, SystemClock};
 use common::datum::Datum;
@@ -147,6 +147,12 @@ impl Cluster {
     pub(crate) fn log_bytes(&self, number: u32) -> u64 {
         let files = std::fs::read_dir(self.dir.path().join(format!("w{number}/log"))).unwrap();
         files.filter_map(|file| file.ok()?.metadata().ok()).map(|file| file.len()).sum()
+    }
+
+    /// Whether these bytes are in one of a worker's log files.
+    pub(crate) fn log_contains(&self, number: u32, bytes: &[u8]) -> bool {
+        let files = std::fs::read_dir(self.dir.path().join(format!("w{number}/log"))).unwrap();
+        files.filter_map(|file| std::fs::read(file.ok()?.path()).ok()).any(|log| log.windows(bytes.len()).any(|found| found == bytes))
     }
 
     /// So that the horizon of garbage collection passes all that has happened.

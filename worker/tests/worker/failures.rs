@@ -3,6 +3,7 @@
 use common::ids::{Timestamp, TransactionId, WorkerId};
 use common::sqlstate::SqlState;
 use rpc::catalog_api::CatalogApi;
+use rpc::identity::CatalogPosition;
 use rpc::worker_api::*;
 use storage::disk::FaultPoint;
 
@@ -43,8 +44,20 @@ async fn prepared(cluster: &Cluster, transaction: TransactionId, writes: Vec<Par
     }
 }
 
-/// The next append of worker 1 is written, and its sync fails.
-fn fail_next_sync(cluster: &Cluster) {
+/// Waits until worker 1 has logged the newest catalog version, as a background task does within seconds of each change.
+async fn await_catalog_noted(cluster: &Cluster) {
+    until(async || {
+        let position = CatalogPosition { version: cluster.version(), ..cluster.cache.position() };
+        cluster.log_contains(1, &rmp_serde::to_vec_named(&position).unwrap())
+    })
+    .await;
+}
+
+/// The next append of worker 1 is written, and its sync fails. Call [`await_catalog_noted`] after the last catalog change, or the background task's
+/// append may be the one that fails.
+async fn fail_next_sync(cluster: &Cluster) {
+    // Asking about an unknown transaction appends a durable abort. It waits for any append in progress, and leaves nothing for a periodic sync to do.
+    assert_eq!(cluster.worker(1).vote_of(cluster.begin().await).await.unwrap(), Vote::Forbidden);
     let disk = cluster.disk(1);
     disk.fail_at(FaultPoint { after: disk.operations() + 1, torn_permille: 0 });
 }
@@ -58,8 +71,9 @@ async fn restart(cluster: &Cluster) {
 async fn a_commit_whose_sync_fails_is_in_doubt_until_the_restart() {
     let cluster = Cluster::start_with_faults(1).await;
     let (table, other) = (cluster.table(1).await, cluster.table(1).await);
+    await_catalog_noted(&cluster).await;
     let before = cluster.insert(&table, 1, Some(1)).await;
-    fail_next_sync(&cluster);
+    fail_next_sync(&cluster).await;
     assert_eq!(statement(&cluster, update(&cluster, &table, 1, 2)).await, Err(SqlState::STATEMENT_COMPLETION_UNKNOWN));
     let after = ReadAt::Snapshot(cluster.now().await);
     for at in [after, ReadAt::Newest] {
@@ -76,11 +90,12 @@ async fn a_commit_whose_sync_fails_is_in_doubt_until_the_restart() {
 async fn nobody_aborts_a_prepare_whose_sync_has_failed() {
     let cluster = Cluster::start_with_faults(2).await;
     let table = cluster.table(2).await;
+    await_catalog_noted(&cluster).await;
     let (here, there) = one_each(&cluster, &table);
     let transaction = cluster.begin().await;
     write(&cluster, &table, transaction, here, 7).await.unwrap();
     cluster.worker(2).prepare(prepare(&cluster, transaction, update(&cluster, &table, there, 7))).await.unwrap();
-    fail_next_sync(&cluster);
+    fail_next_sync(&cluster).await;
     let failed = cluster.worker(1).prepare(prepare(&cluster, transaction, Vec::new())).await.unwrap_err();
     assert_eq!(failed.sqlstate, SqlState::STATEMENT_COMPLETION_UNKNOWN);
     assert!(cluster.worker(1).vote_of(transaction).await.is_err());

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::changes::Change;
 use catalog::objects::{Index, Maintenance, PartitionMap};
+use catalog::state::changes::Change;
 use common::datum::Datum;
 use common::ids::{GroupId, Oid, RelationId, Timestamp, WorkerId};
 use rpc::worker_api::*;

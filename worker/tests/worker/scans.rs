@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::Int64Type;
 use bytes::Bytes;
-use catalog::changes::Change;
+use catalog::state::changes::Change;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Timestamp;
