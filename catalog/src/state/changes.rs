@@ -1,0 +1,150 @@
+//! What a proposal consists of. A list of changes takes effect as a whole, as one new version.
+
+use bytes::Bytes;
+use common::collations::CollationDefinition;
+use common::ids::{Oid, RelationId, TransactionId};
+use common::user_types::UserType;
+use serde::{Deserialize, Serialize};
+
+use crate::error::CatalogError;
+use crate::objects::databases::Database;
+use crate::objects::operators::{Cast, Operator};
+use crate::objects::policies::Policy;
+use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
+use crate::objects::routines::Routine;
+use crate::objects::statistics::Statistics;
+use crate::objects::{Comment, Coordinator, Index, PartitionMap, Schema, Sequence, Table, View, Worker};
+use crate::state::pending::Step;
+
+/// One change.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub enum Change {
+    CreateSchema(Schema),
+    /// An empty one: what is in it is dropped by changes before this one.
+    DropSchema(Oid),
+    CreateTable(Table),
+    /// A new definition of a table that exists.
+    AlterTable(Table),
+    /// The table, its indexes and their key spaces, and the sequences that go with its columns.
+    DropTable(Oid),
+    /// The table gets to know it by this change too.
+    CreateIndex(Index),
+    AlterIndex(Index),
+    DropIndex(Oid),
+    /// How a relation is cut and who owns the parts: of a new relation, or in place of the former map.
+    PutPartitionMap(PartitionMap),
+    /// All epochs of a relation rise: what was planned before is refused.
+    RaiseEpochs(RelationId),
+    /// A key space that nothing names any more.
+    DropStorage(RelationId),
+    PutWorker(Worker),
+    PutCoordinator(Coordinator),
+    /// It is gone; what its open transactions have put into the catalog goes too, unless it is prepared.
+    DropCoordinator(String),
+    CreateType(UserType),
+    /// A new definition of a type that exists. Columns of the type take it on.
+    AlterType(UserType),
+    /// No column is of the type any more.
+    DropType(Oid),
+    CreateCollation(CollationDefinition),
+    /// No column has the collation any more.
+    DropCollation(Oid),
+    /// A new sequence, or a new definition of one that exists.
+    PutSequence(Sequence),
+    DropSequence(Oid),
+    /// A new view, or a new definition of one that exists.
+    PutView(View),
+    DropView(Oid),
+    PutComment(Comment),
+    /// The comment on an object or a column of it goes.
+    DropComment(Oid, i16),
+    /// Two tables take each other's key spaces, and the indexes of each pair too.
+    ExchangeStorage {
+        tables: (Oid, Oid),
+        indexes: Vec<(Oid, Oid)>,
+    },
+    /// A new name of a schema.
+    RenameSchema(Oid, String),
+    /// A new function or procedure, or a new definition of one that exists.
+    PutRoutine(Box<Routine>),
+    DropRoutine(Oid),
+    /// A new operator, or a new definition of one that exists.
+    PutOperator(Operator),
+    DropOperator(Oid),
+    PutCast(Cast),
+    DropCast(Oid),
+    /// New statistics, or a new definition of ones that exist.
+    PutStatistics(Statistics),
+    DropStatistics(Oid),
+    /// Of roles, owners and privileges.
+    OfRoles(Box<RoleChange>),
+    /// A new database, or a new definition of one that exists.
+    PutDatabase(Database),
+    /// It goes with all that is in it.
+    DropDatabase(Oid),
+    /// What a transaction that changes the schema does with the catalog ([`crate::state::pending`]).
+    OfTransaction(TransactionId, Step),
+}
+
+impl Change {
+    /// Whether plans depend on it; the coming and going of workers does not stop a schema change.
+    pub(crate) fn is_schema_change(&self) -> bool {
+        !matches!(self, Self::PutWorker(_) | Self::PutCoordinator(_) | Self::OfTransaction(_, Step::Prepare { .. }))
+    }
+
+    /// Whether it drops an object that can have an owner, privileges or a comment.
+    pub(crate) fn drops_owned_object(&self) -> bool {
+        matches!(
+            self,
+            Self::DropSchema(_)
+                | Self::DropTable(_)
+                | Self::DropIndex(_)
+                | Self::DropSequence(_)
+                | Self::DropView(_)
+                | Self::DropRoutine(_)
+                | Self::DropType(_)
+                | Self::DropCollation(_)
+                | Self::DropOperator(_)
+                | Self::DropDatabase(_)
+        )
+    }
+
+    /// Whether it ends what [`Change::Prepare`] began.
+    pub(crate) fn ends_preparation(&self) -> bool {
+        matches!(self, Self::OfTransaction(_, Step::Finish | Step::Discard))
+    }
+}
+
+/// Changes as they travel.
+pub fn serialize(changes: &[Change]) -> Bytes {
+    rmp_serde::to_vec_named(changes).expect("plain data always serialises").into()
+}
+
+/// Reads what [`serialize`] wrote.
+pub fn deserialize(bytes: &[u8]) -> Result<Vec<Change>, CatalogError> {
+    Ok(rmp_serde::from_slice(bytes)?)
+}
+
+/// A change of roles and rights.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub enum RoleChange {
+    /// A new role, or a new definition of one that exists.
+    Put(Role),
+    /// It owns nothing any more, and no list names it.
+    Drop(Oid),
+    PutRights(ObjectPrivileges),
+    /// Without values: there are none any more.
+    PutSettings(LoginSettings),
+    /// With an empty list: nothing is said any more.
+    PutDefaults(DefaultPrivileges),
+    DropDefaults(Oid),
+    /// A new policy, or a new definition of one that exists.
+    PutPolicy(Policy),
+    DropPolicy(Oid),
+}
+
+impl From<RoleChange> for Change {
+    fn from(change: RoleChange) -> Self {
+        Self::OfRoles(Box::new(change))
+    }
+}

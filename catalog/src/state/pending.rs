@@ -1,0 +1,311 @@
+//! Schema changes of transactions that have not committed.
+//!
+//! A session keeps its transaction's changes, and sees the catalog with them applied ([`crate::transaction_state`]). Before the commit, the catalog gets only
+//! what workers need to read and write for the transaction: the key spaces of new tables and indexes. These are its [`PendingChanges`], called its *shadow*
+//! in stored names. They have names that no client can write, and other sessions do not see them ([`CatalogState::public`]). They include a new index on an
+//! existing table; the table is locked against other writers, so only the transaction maintains the index. A table that the transaction has rewritten is
+//! represented by a transient table, whose oid and index oids are the ids of the new key spaces.
+//!
+//! The commit removes the pending objects and applies the changes in one step ([`Step::Publish`]). If the transaction has also written rows, that step
+//! must not fail after they commit. So the changes are *prepared* first, which checks them and blocks every other schema change until the
+//! outcome is known ([`Step::Prepare`], then [`Step::Finish`] or [`Step::Discard`]). Meanwhile nobody can write to the affected tables
+//! ([`CatalogState::is_held`]), because the transaction's locks are released when its rows commit, before the changes are visible. Whoever finds a prepared
+//! transaction whose coordinator is gone asks the participants named in it. Changes that are not prepared are removed when their coordinator falls silent.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use common::ids::{Oid, RelationId, TransactionId, WorkerId};
+use serde::{Deserialize, Serialize};
+
+use crate::error::CatalogError;
+use crate::objects::{Column, Index, PartitionMap, Table};
+use crate::state::CatalogState;
+use crate::state::apply::apply_all;
+use crate::state::changes::Change;
+use crate::state::contents::Contents;
+use crate::state::terms::Term;
+
+/// What a transaction has in the catalog before its commit, or adds to that in one step.
+///
+/// A state keeps the tables, indexes and maps among all others, and marks their key spaces as [`PendingStorage`]. The lists of the shadow that it
+/// keeps are empty, so a step costs the same however many came before it.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename = "Shadow")]
+pub struct PendingChanges {
+    /// The coordinator's name.
+    pub node: String,
+    pub tables: Vec<Table>,
+    pub indexes: Vec<Index>,
+    pub maps: Vec<PartitionMap>,
+    pub prepared: Option<Prepared>,
+    /// The key spaces that the prepared changes replace, or give other epochs.
+    #[serde(default)]
+    pub held: BTreeSet<RelationId>,
+    /// Key spaces whose objects the step withdraws. Their rows stay until the transaction ends, because ROLLBACK TO may bring them back.
+    #[serde(default)]
+    pub left: BTreeSet<RelationId>,
+    /// In place of what was said of the same tables before.
+    #[serde(default)]
+    pub altered: Vec<PendingTable>,
+}
+
+/// What a transaction's own writes must take into account of a table that everybody uses.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct PendingTable {
+    pub transaction: TransactionId,
+    pub table: Oid,
+    /// The columns as the transaction has them, if it has added both columns and indexes.
+    pub columns: Option<Vec<Column>>,
+    /// Indexes that the transaction has dropped, or rebuilt in another key space: its writes no longer maintain them.
+    pub retired: BTreeSet<Oid>,
+}
+
+impl PendingTable {
+    /// One that says that nothing has changed.
+    pub(crate) fn unchanged(transaction: TransactionId, table: Oid) -> Self {
+        Self { transaction, table, columns: None, retired: BTreeSet::new() }
+    }
+
+    pub(crate) fn is_unchanged(&self) -> bool {
+        self.columns.is_none() && self.retired.is_empty()
+    }
+
+    fn key(&self) -> String {
+        format!("{}.{}", self.table, self.transaction)
+    }
+}
+
+/// A key space that an open transaction has created.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct PendingStorage {
+    pub(crate) transaction: TransactionId,
+}
+
+/// Changes that take effect when the transaction's rows are committed.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Prepared {
+    /// The workers that know the outcome.
+    pub participants: Vec<WorkerId>,
+    pub changes: Vec<Change>,
+}
+
+/// A step of a transaction that changes the schema.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub enum Step {
+    /// What workers must know from now on, in place of what they knew of the same key spaces.
+    Shadow(PendingChanges),
+    /// Changes that follow when the transaction's rows are committed; they can be made, and no other schema change comes between.
+    Prepare {
+        /// The coordinator's name.
+        node: String,
+        prepared: Prepared,
+    },
+    /// The changes, in place of the shadow.
+    Publish(Vec<Change>),
+    /// The changes that are prepared; nothing, if they are made already.
+    Finish,
+    /// The shadow goes, prepared or not.
+    Discard,
+}
+
+impl CatalogState {
+    /// The shadows of open transactions.
+    pub fn shadows(&self) -> impl Iterator<Item = (TransactionId, &PendingChanges)> {
+        self.contents().shadows.iter().map(|(id, shadow)| (*id, shadow.as_ref()))
+    }
+
+    /// What open transactions have changed of a table that everybody uses.
+    pub fn pending_tables(&self, table: Oid) -> impl Iterator<Item = &Arc<PendingTable>> {
+        self.contents().pending_tables.find(Term::table(table))
+    }
+
+    /// The open transaction that has created a key space.
+    pub fn creator_of(&self, storage: RelationId) -> Option<TransactionId> {
+        self.contents().pending.get(&storage).map(|pending| pending.transaction)
+    }
+
+    /// Whether a schema change is about to be finished, so that no other may come between.
+    pub(crate) fn is_preparing(&self) -> bool {
+        self.shadows().any(|(_, shadow)| shadow.prepared.is_some())
+    }
+
+    /// Whether nobody may write to a key space until a schema change that concerns it is made or discarded.
+    pub fn is_held(&self, relation: RelationId) -> bool {
+        !self.contents().shadows.is_empty() && self.shadows().any(|(_, shadow)| shadow.held.contains(&relation))
+    }
+}
+
+/// The name of an object in a shadow.
+pub(crate) fn hidden_name(id: u32, name: &str) -> String {
+    format!("\u{1}{id} {name}")
+}
+
+/// The name that an object has for its transaction, and will have for all: whoever runs into it may hear of it before it is published.
+pub fn own_name(name: &str) -> &str {
+    name.strip_prefix('\u{1}').and_then(|hidden| hidden.split_once(' ')).map_or(name, |(_, own)| own)
+}
+
+/// The number of a table's stand-in. Objects and key spaces have their numbers from one row.
+pub(crate) fn stand_in(table: &Table) -> Oid {
+    Oid(table.storage.0)
+}
+
+impl PendingChanges {
+    pub(crate) fn storages(&self) -> BTreeSet<RelationId> {
+        let tables = self.tables.iter().map(|table| table.storage);
+        let indexes = self.indexes.iter().map(|index| index.storage);
+        tables.chain(indexes).chain(self.maps.iter().map(|map| map.relation)).collect()
+    }
+}
+
+/// The key spaces that a transaction has created, whether they are still in use or not.
+pub(crate) fn storages_of(contents: &Contents, transaction: TransactionId) -> Vec<RelationId> {
+    contents.pending.keys_of(Term::transaction(transaction)).copied().filter(|storage| is_own(contents, transaction, *storage)).collect()
+}
+
+/// What the catalog has been told of a transaction's changes to existing tables.
+pub(crate) fn altered_by(contents: &Contents, transaction: TransactionId) -> Vec<Arc<PendingTable>> {
+    contents.pending_tables.find(Term::transaction(transaction)).filter(|table| table.transaction == transaction).cloned().collect()
+}
+
+fn is_own(contents: &Contents, transaction: TransactionId, storage: RelationId) -> bool {
+    contents.pending.get(&storage).is_some_and(|pending| pending.transaction == transaction)
+}
+
+/// Takes the table or index of a pending key space out of a state, with its map; the rows stay on the workers.
+fn withdraw(contents: &mut Contents, storage: RelationId) {
+    let term = Term::storage(storage);
+    let places: Vec<Oid> = contents.indexes.keys_of(term).copied().collect();
+    for place in places {
+        if let Some(index) = contents.indexes.remove(&place) {
+            contents.tables.edit(&index.table, |table| table.indexes.retain(|oid| *oid != place));
+        }
+    }
+    contents.tables.remove_all(term);
+    contents.maps.remove(&storage);
+}
+
+/// Marks the key spaces of shadows that list their objects themselves, as those of format 1 do.
+pub(crate) fn mark_listed(contents: &mut Contents) {
+    for (transaction, shadow) in contents.shadows.clone().iter() {
+        for storage in shadow.storages().union(&shadow.left) {
+            contents.pending.insert(*storage, PendingStorage { transaction: *transaction });
+        }
+        let PendingChanges { node, prepared, held, .. } = PendingChanges::clone(shadow);
+        contents.shadows.insert(*transaction, PendingChanges { node, prepared, held, ..PendingChanges::default() });
+    }
+}
+
+pub(crate) fn take_step(contents: &mut Contents, transaction: TransactionId, step: &Step) -> Result<(), CatalogError> {
+    match step {
+        Step::Shadow(shadow) => put(contents, transaction, shadow),
+        Step::Prepare { node, prepared } => prepare(contents, transaction, node, prepared),
+        Step::Publish(changes) => publish(contents, transaction, changes),
+        Step::Finish => finish(contents, transaction),
+        Step::Discard => {
+            discard(contents, transaction);
+            Ok(())
+        }
+    }
+}
+
+/// Adds to the transaction's shadow.
+fn put(contents: &mut Contents, transaction: TransactionId, shadow: &PendingChanges) -> Result<(), CatalogError> {
+    let storages = shadow.storages();
+    require_storages(contents, &storages)?;
+    for storage in storages.union(&shadow.left) {
+        if is_own(contents, transaction, *storage) {
+            withdraw(contents, *storage);
+        }
+    }
+    for storage in storages {
+        contents.pending.insert(storage, PendingStorage { transaction });
+    }
+    for map in &shadow.maps {
+        contents.maps.insert(map.relation, map.clone());
+    }
+    for table in &shadow.tables {
+        contents.tables.insert(table.oid, table.clone());
+    }
+    for index in &shadow.indexes {
+        let table = contents.tables.get(&index.table).ok_or(CatalogError::MissingObject(index.table))?;
+        // A rewritten or rebuilt index stands beside the one that everybody else uses.
+        let place = if contents.indexes.contains_key(&index.oid) { Oid(index.storage.0) } else { index.oid };
+        if !table.indexes.contains(&place) {
+            contents.tables.edit(&index.table, |table| table.indexes.push(place));
+        }
+        contents.indexes.insert(place, index.clone());
+    }
+    for table in &shadow.altered {
+        if table.is_unchanged() {
+            contents.pending_tables.remove(&table.key());
+        } else {
+            contents.pending_tables.insert(table.key(), table.clone());
+        }
+    }
+    contents.shadows.insert(transaction, PendingChanges { node: shadow.node.clone(), ..PendingChanges::default() });
+    Ok(())
+}
+
+/// Checks the changes and keeps them until the transaction's outcome is known.
+fn prepare(contents: &mut Contents, transaction: TransactionId, node: &str, prepared: &Prepared) -> Result<(), CatalogError> {
+    let mut tried = contents.clone();
+    publish(&mut tried, transaction, &prepared.changes)?;
+    let replaced = tried.maps.differences(&contents.maps).filter(|map| map.old.is_some() && map.old != map.new);
+    let held = replaced.map(|map| *map.key).filter(|storage| !is_own(contents, transaction, *storage)).collect();
+    contents
+        .shadows
+        .insert(transaction, PendingChanges { node: node.to_owned(), prepared: Some(prepared.clone()), held, ..PendingChanges::default() });
+    Ok(())
+}
+
+/// The changes in place of the shadow.
+fn publish(contents: &mut Contents, transaction: TransactionId, changes: &[Change]) -> Result<(), CatalogError> {
+    let storages = remove(contents, transaction);
+    let start = contents.clone();
+    apply_all(contents, changes)?;
+    let kept = contents.changed_storages(&start).into_iter().filter(|storage| contents.table_of_storage(*storage).is_some()).collect();
+    require_storages(contents, &kept)?;
+    // What the transaction created and dropped again.
+    storages.into_iter().filter(|storage| !kept.contains(storage)).for_each(|storage| contents.drop_storage(storage));
+    Ok(())
+}
+
+/// Takes a shadow out of a state, and returns its key spaces.
+fn remove(contents: &mut Contents, transaction: TransactionId) -> Vec<RelationId> {
+    contents.shadows.remove(&transaction);
+    for table in altered_by(contents, transaction) {
+        contents.pending_tables.remove(&table.key());
+    }
+    let storages = storages_of(contents, transaction);
+    for storage in &storages {
+        withdraw(contents, *storage);
+        contents.pending.remove(storage);
+    }
+    storages
+}
+
+/// Takes away what the open transactions of a coordinator have here that is gone. Prepared ones have participants to ask.
+pub(crate) fn forget_node(contents: &mut Contents, node: &str) {
+    let is_left = |shadow: &PendingChanges| shadow.node == node && shadow.prepared.is_none();
+    let left: Vec<TransactionId> = contents.shadows.iter().filter(|(_, shadow)| is_left(shadow)).map(|(id, _)| *id).collect();
+    left.into_iter().for_each(|transaction| discard(contents, transaction));
+}
+
+/// A transaction whose coordinator was taken for dead has lost its shadow, and the key spaces with it.
+fn require_storages(contents: &Contents, storages: &BTreeSet<RelationId>) -> Result<(), CatalogError> {
+    let is_gone = storages.iter().any(|storage| contents.dropped.contains_key(storage));
+    if is_gone { Err(CatalogError::Discarded) } else { Ok(()) }
+}
+
+/// Makes prepared changes; a transaction that is not (or no more) prepared is let be.
+fn finish(contents: &mut Contents, transaction: TransactionId) -> Result<(), CatalogError> {
+    let prepared = contents.shadows.get(&transaction).and_then(|shadow| shadow.prepared.clone());
+    prepared.map_or(Ok(()), |prepared| publish(contents, transaction, &prepared.changes))
+}
+
+/// Takes a shadow away with all that was stored for it.
+fn discard(contents: &mut Contents, transaction: TransactionId) {
+    remove(contents, transaction).into_iter().for_each(|storage| contents.drop_storage(storage));
+}

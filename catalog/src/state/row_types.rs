@@ -1,0 +1,214 @@
+//! The row types of relations, and what becomes of tables, indexes and types when a type gets a new definition.
+
+use std::sync::Arc;
+
+use common::composites::{Attribute, RowDefinition, RowType, row_type_oids};
+use common::ids::Oid;
+use common::ranges::{RangeKind, RangeType};
+use common::type_aliases::TypeAlias;
+use common::types::{Scalar, SqlType};
+use common::user_types::{RelationType, UserType, UserTypeKind};
+use types::quoting::quote_ident as quote;
+
+use crate::error::CatalogError;
+use crate::objects::routines::RoutineType;
+use crate::objects::{IndexScope, Table, View};
+use crate::state::collection::Collection;
+use crate::state::contents::Contents;
+use crate::state::terms::Term;
+
+/// The row type of a table or view, to be made when it is first asked for.
+pub(crate) fn of_relation(contents: &Contents, oid: Oid) -> Option<RelationType> {
+    if let Some(table) = contents.tables.get(&oid).cloned() {
+        let schema = Arc::clone(contents.schemas.get(&table.schema)?);
+        return Some(RelationType::new(schema.name.clone(), table.name.clone(), move || table_type(&table, &schema.name)));
+    }
+    let view = Arc::clone(contents.views.get(&oid)?);
+    let schema = Arc::clone(contents.schemas.get(&view.schema)?);
+    Some(RelationType::new(schema.name.clone(), view.name.clone(), move || view_type(&view, &schema.name)))
+}
+
+/// The row type of a table.
+pub(crate) fn of_table(contents: &Contents, table: &Table) -> Option<UserType> {
+    contents.schemas.get(&table.schema).map(|schema| table_type(table, &schema.name))
+}
+
+fn table_type(table: &Table, schema: &str) -> UserType {
+    let attribute = |column: &crate::objects::Column| Attribute {
+        name: column.name.clone(),
+        ty: column.ty,
+        domain: column.domain,
+        dropped: column.dropped || column.hidden,
+        collation: column.collation,
+    };
+    row_type(table.oid, (table.schema, schema), &table.name, table.columns.iter().map(attribute).collect())
+}
+
+fn view_type(view: &View, schema: &str) -> UserType {
+    let attribute =
+        |(name, ty): &(String, SqlType)| Attribute { name: name.clone(), ty: *ty, domain: None, dropped: false, collation: None };
+    row_type(view.oid, (view.schema, schema), &view.name, view.columns.iter().map(attribute).collect())
+}
+
+fn row_type(relation: Oid, (schema, schema_name): (Oid, &str), name: &str, attributes: Vec<Attribute>) -> UserType {
+    let (oid, array_oid) = row_type_oids(relation);
+    let quoted = quote(name);
+    let display_name = if schema_name == "public" { quoted } else { format!("{}.{quoted}", quote(schema_name)) };
+    let ty = RowType::intern(RowDefinition { oid, array_oid, name: name.to_owned(), display_name, attributes });
+    UserType { oid, array_oid, schema, name: name.to_owned(), kind: UserTypeKind::Composite(ty) }
+}
+
+/// A new definition that everything of a type takes on.
+#[derive(Clone, Copy)]
+enum Renewed {
+    Scalar(Scalar),
+    Alias(TypeAlias),
+    Ranges(RangeKind),
+}
+
+impl Renewed {
+    /// The objects that may be of the type, or have a part of it.
+    fn candidates<T>(self, objects: &Collection<Oid, T>) -> Vec<(Oid, Arc<T>)> {
+        let oid = match self {
+            Self::Scalar(new) => new.oid(),
+            Self::Alias(new) => new.definition().oid,
+            Self::Ranges(new) => Scalar::Range(new).oid(),
+        };
+        objects.keys_of(Term::mentions(oid)).filter_map(|key| Some((*key, Arc::clone(objects.get(key)?)))).collect()
+    }
+
+    fn is_of(self, ty: SqlType) -> bool {
+        match self {
+            _ if self.is_of_inner_arrays(ty) => true,
+            Self::Ranges(new) => ty.scalar.range_kind() == Some(new),
+            Self::Scalar(new) => ty.scalar == new,
+            Self::Alias(new) => ty.alias == Some(new),
+        }
+    }
+
+    fn is_of_inner_arrays(self, ty: SqlType) -> bool {
+        matches!(ty.scalar, Scalar::Array(_)) && self.is_of(ty.element())
+    }
+
+    fn give(self, ty: &mut SqlType) {
+        match self {
+            _ if !self.is_of(*ty) => {}
+            _ if self.is_of_inner_arrays(*ty) => {
+                let mut element = ty.element();
+                self.give(&mut element);
+                ty.scalar = SqlType::array_of(element).scalar;
+            }
+            Self::Ranges(new) => {
+                ty.scalar = if matches!(ty.scalar, Scalar::Range(_)) { Scalar::Range(new) } else { Scalar::Multirange(new) }
+            }
+            Self::Scalar(new) => ty.scalar = new,
+            Self::Alias(new) => ty.alias = Some(new),
+        }
+    }
+}
+
+/// Gives everything of a type its new definition; types that hold it get new definitions with that. That would not end for one that holds itself.
+pub(crate) fn take_on(next: &mut Contents, changed: &UserType) -> Result<(), CatalogError> {
+    if holds(changed.value_type().scalar, changed.oid) {
+        return Err(CatalogError::MemberOfItself(changed.name.clone()));
+    }
+    let mut waiting = match &changed.kind {
+        UserTypeKind::Enum(of) => vec![Renewed::Scalar(Scalar::Enum(*of))],
+        UserTypeKind::Composite(of) => vec![Renewed::Scalar(Scalar::Row(*of))],
+        UserTypeKind::Range(of) | UserTypeKind::Multirange(of) => vec![Renewed::Ranges(RangeKind::Made(*of))],
+        UserTypeKind::Domain(domain) => domain.alias.map(Renewed::Alias).into_iter().collect(),
+    };
+    while let Some(new) = waiting.pop() {
+        renew_types(next, new, &mut waiting);
+        renew_tables(next, new, &mut waiting);
+        renew_indexes(next, new);
+        renew_routines(next, new);
+    }
+    Ok(())
+}
+
+/// Whether values of a type have those of another in them.
+fn holds(ty: Scalar, part: Oid) -> bool {
+    let is_or_holds = |ty: SqlType| ty.scalar.oid() == part && ty.scalar.is_row() || holds(ty.scalar, part);
+    match ty {
+        Scalar::Row(of) => of.definition().visible().any(|(_, attribute)| is_or_holds(attribute.ty)),
+        Scalar::Range(kind) | Scalar::Multirange(kind) => is_or_holds(kind.element()),
+        Scalar::Array(of) => is_or_holds(of.definition().base),
+        _ => false,
+    }
+}
+
+fn renew_types(next: &mut Contents, new: Renewed, waiting: &mut Vec<Renewed>) {
+    for (_, ty) in new.candidates(&next.types) {
+        let kind = match (&ty.kind, new) {
+            (UserTypeKind::Domain(domain), _) if new.is_of(domain.base) => {
+                let mut domain = domain.clone();
+                new.give(&mut domain.base);
+                UserTypeKind::Domain(domain)
+            }
+            (UserTypeKind::Composite(of), _) if of.definition().visible().any(|(_, a)| new.is_of(a.ty)) => {
+                let mut definition = of.definition().clone();
+                definition.attributes.iter_mut().for_each(|attribute| new.give(&mut attribute.ty));
+                let renewed = RowType::intern(definition);
+                waiting.push(Renewed::Scalar(Scalar::Row(renewed)));
+                UserTypeKind::Composite(renewed)
+            }
+            (UserTypeKind::Range(of), _) if new.is_of(of.definition().element) => {
+                let mut definition = of.definition().clone();
+                new.give(&mut definition.element);
+                waiting.push(Renewed::Ranges(RangeKind::Made(RangeType::intern(definition))));
+                continue;
+            }
+            (UserTypeKind::Range(_), Renewed::Ranges(RangeKind::Made(of))) if new.is_of(ty.value_type()) => UserTypeKind::Range(of),
+            (UserTypeKind::Multirange(_), Renewed::Ranges(RangeKind::Made(of))) if new.is_of(ty.value_type()) => {
+                UserTypeKind::Multirange(of)
+            }
+            _ => continue,
+        };
+        next.types.edit(&ty.oid, |ty| ty.kind = kind);
+    }
+}
+
+fn renew_tables(next: &mut Contents, new: Renewed, waiting: &mut Vec<Renewed>) {
+    for (_, table) in new.candidates(&next.tables) {
+        if !table.columns.iter().any(|c| !c.dropped && new.is_of(c.ty)) {
+            continue;
+        }
+        next.tables.edit(&table.oid, |table| {
+            table.columns.iter_mut().for_each(|column| new.give(&mut column.ty));
+            table.partitioning.key.columns.iter_mut().for_each(|column| new.give(&mut column.ty));
+        });
+        let used = next.tables.get(&table.oid).filter(|table| next.uses_row_type(table.oid));
+        waiting.extend(used.and_then(|table| of_table(next, table)?.rows()).map(|ty| Renewed::Scalar(Scalar::Row(ty))));
+    }
+}
+
+fn renew_indexes(next: &mut Contents, new: Renewed) {
+    for (oid, index) in new.candidates(&next.indexes) {
+        if !index.key.columns.iter().any(|c| new.is_of(c.ty)) {
+            continue;
+        }
+        next.indexes.edit(&oid, |index| {
+            index.key.columns.iter_mut().for_each(|column| new.give(&mut column.ty));
+            if let IndexScope::Global { partitioning, .. } = &mut index.scope {
+                partitioning.key.columns.iter_mut().for_each(|column| new.give(&mut column.ty));
+            }
+        });
+    }
+}
+
+fn renew_routines(next: &mut Contents, new: Renewed) {
+    let is_of = |ty: &RoutineType| matches!(ty, RoutineType::Value(ty) if new.is_of(*ty));
+    for (oid, routine) in new.candidates(&next.routines) {
+        if !is_of(&routine.result) && !routine.arguments.iter().any(|argument| is_of(&argument.ty)) {
+            continue;
+        }
+        next.routines.edit(&oid, |routine| {
+            for ty in routine.arguments.iter_mut().map(|argument| &mut argument.ty).chain([&mut routine.result]) {
+                if let RoutineType::Value(ty) = ty {
+                    new.give(ty);
+                }
+            }
+        });
+    }
+}

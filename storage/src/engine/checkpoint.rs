@@ -1,0 +1,236 @@
+//! Checkpoints: memtables into bases, then the log's old segments go.
+//!
+//! A checkpoint freezes all groups at one log position (everything before it is durable), flushes them one after the other, and then writes the
+//! [file](crate::checkpoint_file) CHECKPOINT. Recovery begins there. A group whose base is already further (the checkpoint was cut off between groups) skips what it has.
+//!
+//! A checkpoint that fails leaves its frozen memtables. The next one adds the active memtables to them and has a later position, so that rows which were
+//! dropped, deleted or aborted meanwhile need no disk space.
+
+use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+
+use common::ids::{GroupId, LogPosition, Timestamp, TransactionId};
+
+use crate::base::{Base, BaseView};
+use crate::checkpoint_file::CheckpointState;
+use crate::engine::{Group, Shared};
+use crate::error::StorageError;
+use crate::fold::{self, Rules};
+use crate::memtable::Memtable;
+use crate::view::Layers;
+
+/// So many decisions are remembered even if nothing needs them any more, for those who ask late.
+const REMEMBERED_DECISIONS: usize = 65_536;
+
+/// Decisions that nothing needs any more, as soon as the readers of then are gone.
+#[derive(Debug)]
+struct Forgettable {
+    ids: HashSet<TransactionId>,
+    readers: Vec<Weak<Layers>>,
+}
+
+/// The state that only checkpoints touch.
+#[derive(Debug, Default)]
+pub(crate) struct Checkpointer {
+    pub(crate) bases: BTreeMap<GroupId, Base>,
+    /// Layers that were published once and that readers may still hold.
+    retired: Vec<Weak<Layers>>,
+    forgettable: VecDeque<Forgettable>,
+    forgetting: HashSet<TransactionId>,
+}
+
+impl Checkpointer {
+    /// The transactions that have tagged versions in the bases, as they are on disk.
+    fn tagged(&self) -> Result<HashSet<TransactionId>, StorageError> {
+        let mut tagged = HashSet::new();
+        for base in self.bases.values() {
+            base.check()?;
+            tagged.extend(base.tagged()?);
+        }
+        Ok(tagged)
+    }
+
+    fn publish(&mut self, group: &Group, layers: Layers) {
+        let old = group.layers.swap(Arc::new(layers));
+        self.retired.push(Arc::downgrade(&old));
+        drop(old);
+        self.retired.retain(|layers| layers.strong_count() > 0);
+    }
+
+    /// Shows readers a new state of a group's base.
+    pub(crate) fn publish_base(&mut self, group: &Group, view: BaseView) {
+        let layers = group.layers.load_full();
+        let next = Layers { active: Arc::clone(&layers.active), frozen: layers.frozen.clone(), base: Some(Arc::new(view)) };
+        drop(layers);
+        self.publish(group, next);
+    }
+}
+
+impl Shared {
+    /// Flushes everything into the bases, and removes the log that is no longer needed.
+    pub(crate) fn run_checkpoint(&self) -> Result<(), StorageError> {
+        let mut checkpointer = self.checkpointer.lock();
+        let state = {
+            let _syncing = self.syncing.lock();
+            let mut writer = self.append.lock();
+            writer.sync()?;
+            writer.roll_for_checkpoint(self.shut.load(Ordering::Acquire))?;
+            self.freeze(&mut checkpointer, writer.end())
+        };
+        self.finish_checkpoint(&mut checkpointer, state)?;
+        self.remove_log()
+    }
+
+    /// Begins a checkpoint at a log position; nobody appends meanwhile.
+    pub(crate) fn freeze(&self, checkpointer: &mut Checkpointer, position: LogPosition) -> CheckpointState {
+        for group in &self.groups {
+            let layers = group.layers.load_full();
+            if layers.active.is_touched() {
+                let frozen = layers.frozen.as_ref().inspect(|frozen| frozen.absorb(&layers.active)).unwrap_or(&layers.active);
+                let active = Arc::new(Memtable::new(self.memtable_bytes_max));
+                let next = Layers { active, frozen: Some(Arc::clone(frozen)), base: layers.base.clone() };
+                drop(layers);
+                checkpointer.publish(group, next);
+            }
+        }
+        self.frozen_bytes.fetch_add(self.active_bytes.swap(0, Ordering::AcqRel), Ordering::AcqRel);
+        self.frozen_end.store(position.0, Ordering::Release);
+        self.room.notify_all();
+        CheckpointState {
+            directory: self.bases.id,
+            position,
+            last_timestamp: Timestamp(self.last_timestamp.load(Ordering::Acquire)),
+            oldest_snapshot: Timestamp(self.oldest_snapshot.load(Ordering::Acquire)),
+            transactions: self.transactions.entries(),
+            ..CheckpointState::default()
+        }
+    }
+
+    /// Flushes what is frozen and writes CHECKPOINT. A group that fails does not keep the others from their drops and their memory from being freed.
+    pub(crate) fn finish_checkpoint(&self, checkpointer: &mut Checkpointer, state: CheckpointState) -> Result<(), StorageError> {
+        let rules = self.rules(state.position, state.oldest_snapshot);
+        let flush = |id| self.flush_group(checkpointer, id, &rules).inspect_err(|error| self.space.note(error));
+        let results: Vec<_> = (0..).map(GroupId).take(self.groups.len()).map(flush).collect();
+        results.into_iter().collect::<Result<(), _>>()?;
+        self.frozen_bytes.store(0, Ordering::Release);
+        self.room.notify_all();
+        if self.checkpoint_position.load(Ordering::Acquire) < state.position.0 {
+            self.store_checkpoint(checkpointer, state).inspect_err(|error| self.space.note(error))?;
+        }
+        Ok(())
+    }
+
+    fn rules(&self, position: LogPosition, oldest: Timestamp) -> Rules<'_> {
+        Rules { transactions: &self.transactions, position, oldest, space: &self.space, memtable_bytes_max: self.memtable_bytes_max }
+    }
+
+    fn flush_group(&self, checkpointer: &mut Checkpointer, id: GroupId, rules: &Rules<'_>) -> Result<(), StorageError> {
+        let group = &self.groups[id.0 as usize];
+        let Some(frozen) = group.layers.load().frozen.clone() else { return Ok(()) };
+        self.remove_dropped(checkpointer, id, &frozen.drops(), rules)?;
+        self.with_base(checkpointer, id, |base, publish| fold::fold(base, &frozen, rules, publish))?;
+        let layers = group.layers.load_full();
+        let next = Layers { active: Arc::clone(&layers.active), frozen: None, base: layers.base.clone() };
+        drop(layers);
+        checkpointer.publish(group, next);
+        Ok(())
+    }
+
+    fn store_checkpoint(&self, checkpointer: &mut Checkpointer, mut state: CheckpointState) -> Result<(), StorageError> {
+        for id in checkpointer.bases.keys().copied().collect::<Vec<_>>() {
+            self.reopen_if_failed(checkpointer, id)?;
+            state.bases.insert(id, checkpointer.bases[&id].sequence()?);
+        }
+        self.bases.sync()?;
+        state.number = self.witness.mark().checkpoint + 1;
+        state.store(&*self.disk, &self.directory)?;
+        self.witness.advance(|mark| {
+            mark.checkpoint = state.number;
+            mark.last_segment = self.files.last_segment();
+            mark.synced_end = mark.synced_end.max(state.position.0);
+        })?;
+        self.checkpoint_position.store(state.position.0, Ordering::Release);
+        Ok(())
+    }
+
+    /// Writes to a group's base (created if it is not there) and publishes each new state of it.
+    pub(crate) fn with_base<T>(
+        &self,
+        checkpointer: &mut Checkpointer,
+        id: GroupId,
+        work: impl FnOnce(&Base, fold::Publish<'_>) -> Result<T, StorageError>,
+    ) -> Result<T, StorageError> {
+        if checkpointer.bases.contains_key(&id) {
+            self.make_writable(checkpointer, id)?;
+        }
+        let base = match checkpointer.bases.remove(&id) {
+            Some(base) => base,
+            None => self.bases.write(id, None, Base::initialize)?,
+        };
+        let group = &self.groups[id.0 as usize];
+        let result = work(&base, &mut |view| checkpointer.publish_base(group, view));
+        checkpointer.bases.insert(id, base);
+        // At once: it frees the memory of unwritten pages, and after a failed read redb serves no other.
+        if let Err(error) = self.reopen_if_failed(checkpointer, id) {
+            tracing::warn!(%error, "a base file could not be reopened");
+        }
+        result
+    }
+
+    /// Cleans some stale keys in each base. Returns whether more wait.
+    pub(crate) fn sweep(&self, checkpointer: &mut Checkpointer) -> Result<bool, StorageError> {
+        let position = LogPosition(self.checkpoint_position.load(Ordering::Acquire));
+        let rules = self.rules(position, Timestamp(self.oldest_snapshot.load(Ordering::Acquire)));
+        let ids: Vec<_> = checkpointer.bases.keys().copied().collect();
+        let sweep = |id| self.with_base(checkpointer, id, |base, publish| fold::sweep(base, &rules, publish));
+        let results: Vec<_> = ids.into_iter().map(sweep).collect();
+        results.into_iter().try_fold(false, |more, result| Ok(more | result?))
+    }
+
+    /// Forgets decisions that no version, no reader and no late question needs.
+    pub(crate) fn forget(&self, checkpointer: &mut Checkpointer) -> Result<(), StorageError> {
+        let position = LogPosition(self.checkpoint_position.load(Ordering::Acquire));
+        let oldest = self.oldest_snapshot.load(Ordering::Acquire);
+        let decided_up_to = self.decided_up_to.read();
+        let mut decided: Vec<_> = self
+            .transactions
+            .entries()
+            .into_iter()
+            .filter(|(_, entry)| !entry.may_be_asked(&decided_up_to))
+            .filter_map(|(id, entry)| entry.decided().filter(|decided| *decided <= position).map(|decided| (decided, id)))
+            .collect();
+        decided.sort_unstable();
+        decided.truncate(decided.len().saturating_sub(REMEMBERED_DECISIONS));
+        drop(decided_up_to);
+        let tagged = if decided.is_empty() { HashSet::new() } else { checkpointer.tagged()? };
+        let unneeded = |id: &TransactionId| id.0 < oldest && !tagged.contains(id) && !checkpointer.forgetting.contains(id);
+        let ids: HashSet<_> = decided.into_iter().map(|(_, id)| id).filter(unneeded).collect();
+        if !ids.is_empty() {
+            checkpointer.forgetting.extend(&ids);
+            let readers = checkpointer.retired.clone();
+            checkpointer.forgettable.push_back(Forgettable { ids, readers });
+        }
+        while let Some(front) = checkpointer.forgettable.front()
+            && front.readers.iter().all(|layers| layers.strong_count() == 0)
+        {
+            self.transactions.forget(&front.ids);
+            checkpointer.forgetting.retain(|id| !front.ids.contains(id));
+            checkpointer.forgettable.pop_front();
+        }
+        Ok(())
+    }
+
+    /// Removes segments that neither recovery nor a reader of the log needs.
+    pub(crate) fn remove_log(&self) -> Result<(), StorageError> {
+        let limit = self.checkpoint_position.load(Ordering::Acquire).min(self.hold.load(Ordering::Acquire));
+        let Some(start) = self.files.segment_start(LogPosition(limit)).filter(|start| *start > self.files.start()) else { return Ok(()) };
+        self.witness.advance(|mark| {
+            mark.first_segment = mark.first_segment.max(start.0);
+            mark.last_segment = self.files.last_segment();
+        })?;
+        self.files.remove_before(start);
+        self.space.measure();
+        Ok(())
+    }
+}

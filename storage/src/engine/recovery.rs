@@ -1,0 +1,213 @@
+//! Opening a data directory: whose it is, what the bases have, what the log adds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use common::ids::{GroupId, LogPosition, RelationId, Timestamp, TransactionId};
+use parking_lot::{Condvar, Mutex, RwLock};
+
+use crate::base::{BaseFiles, BaseView, guarded};
+use crate::check::check_not_ahead;
+use crate::checkpoint_file::CheckpointState;
+use crate::column_cache::ColumnCache;
+use crate::directory::Format;
+use crate::engine::checkpoint::Checkpointer;
+use crate::engine::{EngineOptions, Group, RecoveredTransaction, Shared};
+use crate::error::StorageError;
+use crate::log::{LogFiles, LogWriter};
+use crate::memtable::Memtable;
+use crate::record::{Frame, TransactionState};
+use crate::space::Space;
+use crate::transactions::{TransactionTable, Undone};
+use crate::version::{Content, VersionKey};
+use crate::view::Layers;
+use crate::witness::Witness;
+use crate::{directory, migration};
+
+/// The bases of a directory, open.
+struct Opened {
+    checkpointer: Checkpointer,
+    groups: Vec<Group>,
+    /// How far each group's base has applied the log.
+    applied: Vec<LogPosition>,
+    /// The highest oldest snapshot by which versions were removed.
+    oldest_snapshot: Timestamp,
+}
+
+/// Opens everything but the thread.
+pub(crate) fn open(options: EngineOptions) -> Result<(Shared, Vec<RecoveredTransaction>), StorageError> {
+    let (disk, directory) = (Arc::clone(&options.disk), options.dir.clone());
+    disk.create_dir(&directory).map_err(StorageError::io("create", &directory))?;
+    // Not even LOCK is created in a directory that is not ours.
+    Format::read(&*disk, &directory)?;
+    let lock = directory::lock(&*disk, &directory)?;
+    let identity = migration::make_current(&disk, &directory)?;
+    directory::sync(&*disk, &directory)?;
+    let state = CheckpointState::load(&*disk, &directory, Format::Current(identity))?;
+    let witness = Witness::open(&*disk, &directory, identity.id)?;
+    witness.check_against(&state)?;
+    let files = Arc::new(LogFiles::open(Arc::clone(&disk), &directory.join(directory::LOG), identity.seal(), Some(witness.mark()))?);
+    let columns = Arc::new(ColumnCache::new(options.column_cache_bytes, options.column_block_rows));
+    let bases =
+        BaseFiles { page_bytes: options.base_cache_bytes, columns, ..BaseFiles::offline(Arc::clone(&disk), &directory, identity.id) };
+    let opened = open_bases(&options, &bases, &state)?;
+    let space = Arc::new(Space::open(Arc::clone(&disk), &directory));
+    let transactions = TransactionTable::new();
+    for (id, entry) in state.transactions {
+        transactions.restore(id, entry);
+    }
+    let shared = Shared {
+        directory,
+        bases,
+        witness,
+        memtable_bytes_max: options.memtable_bytes_max,
+        disk,
+        groups: opened.groups,
+        transactions: Arc::new(transactions),
+        hold: AtomicU64::new(files.start().0),
+        syncing: Mutex::default(),
+        append: Mutex::new(LogWriter::new(Arc::clone(&files), Arc::clone(&space), options.segment_bytes)),
+        files,
+        space,
+        checkpointer: Mutex::new(opened.checkpointer),
+        control: Mutex::default(),
+        work: Condvar::new(),
+        room: Condvar::new(),
+        last_timestamp: AtomicU64::new(state.last_timestamp.0),
+        oldest_snapshot: AtomicU64::new(opened.oldest_snapshot.0),
+        decided_up_to: RwLock::default(),
+        checkpoint_position: AtomicU64::new(state.position.0),
+        active_bytes: AtomicUsize::new(0),
+        frozen_bytes: AtomicUsize::new(0),
+        frozen_end: AtomicU64::new(state.position.0),
+        shut: AtomicBool::new(false),
+        appends: AtomicU64::new(0),
+        syncs: AtomicU64::new(0),
+        has_thread: !common::simulation::is_active(),
+        _lock: lock,
+    };
+    replay(&shared, state.position, &opened.applied)?;
+    let end = shared.files.end().0;
+    let witnessed = shared.witness.advance(|mark| {
+        (mark.checkpoint, mark.last_segment, mark.synced_end) = (mark.checkpoint.max(state.number), shared.files.last_segment(), end);
+    });
+    witnessed.or_else(|error| if error.is_disk_full() { Ok(()) } else { Err(error) })?;
+    shared.files.remove_leftovers()?;
+    let recovered = recovered(&shared)?;
+    Ok((shared, recovered))
+}
+
+fn open_bases(options: &EngineOptions, bases: &BaseFiles, state: &CheckpointState) -> Result<Opened, StorageError> {
+    let memtable_bytes_max = options.memtable_bytes_max;
+    let empty = |_| Group { layers: ArcSwap::from_pointee(Layers::empty(memtable_bytes_max)), metadata: RwLock::default() };
+    let mut opened = Opened {
+        checkpointer: Checkpointer::default(),
+        groups: (0..options.groups).map(empty).collect(),
+        applied: vec![LogPosition::default(); options.groups as usize],
+        oldest_snapshot: state.oldest_snapshot,
+    };
+    bases.remove_leftovers()?;
+    for (id, sequence_min) in state.expected_bases(bases.list()?) {
+        let base = bases.open(id, sequence_min)?;
+        let Some(group) = opened.groups.get_mut(id.0 as usize) else {
+            return Err(StorageError::TooFewGroups { path: options.dir.clone(), found: id, groups: options.groups });
+        };
+        let state = base.state()?;
+        opened.applied[id.0 as usize] = state.applied;
+        opened.oldest_snapshot = opened.oldest_snapshot.max(state.oldest);
+        *group.metadata.get_mut() = base.metadata()?.into_iter().map(|(key, value)| (Bytes::from(key), Bytes::from(value))).collect();
+        let layers = Layers { active: Arc::new(Memtable::new(memtable_bytes_max)), frozen: None, base: Some(Arc::new(base.view()?)) };
+        group.layers = ArcSwap::from_pointee(layers);
+        opened.checkpointer.bases.insert(id, base);
+    }
+    Ok(opened)
+}
+
+/// Applies the log after the last checkpoint. Full memtables are flushed on the way; if that fails, they hold what they held before the restart.
+fn replay(shared: &Shared, from: LogPosition, applied: &[LogPosition]) -> Result<(), StorageError> {
+    shared.files.verify_before(from)?;
+    shared.files.sync_last()?;
+    let tail = shared.files.replay(from, shared.witness.mark().synced_end, &mut |end, frame: Frame| {
+        for (id, record) in &frame {
+            let number = id.0 as usize;
+            let Some(group) = shared.groups.get(number) else {
+                let groups = u32::try_from(shared.groups.len()).unwrap_or(u32::MAX);
+                return Err(StorageError::TooFewGroups { path: shared.directory.clone(), found: *id, groups });
+            };
+            shared.apply(group, record, end, end <= applied[number]);
+        }
+        if shared.active_bytes.load(Ordering::Acquire) > 2 * shared.memtable_bytes_max {
+            let mut checkpointer = shared.checkpointer.lock();
+            let state = shared.freeze(&mut checkpointer, end);
+            if let Err(error) = shared.finish_checkpoint(&mut checkpointer, state) {
+                tracing::warn!(%error, "a checkpoint during recovery failed");
+            }
+        }
+        Ok(())
+    })?;
+    for (number, applied) in (0..).zip(applied) {
+        check_not_ahead(&shared.bases.path(GroupId(number)), *applied, tail.end)?;
+    }
+    shared.append.lock().resume(tail)
+}
+
+type Keys = BTreeSet<(GroupId, RelationId, Bytes)>;
+
+/// The undecided transactions, with what the prepared ones have written.
+fn recovered(shared: &Shared) -> Result<Vec<RecoveredTransaction>, StorageError> {
+    let mut found: BTreeMap<TransactionId, RecoveredTransaction> = BTreeMap::new();
+    let mut prepared: BTreeMap<TransactionId, (Undone, Keys)> = BTreeMap::new();
+    for (id, entry) in shared.transactions.entries() {
+        if entry.decided().is_none() {
+            let state = shared.transactions.state(id);
+            if matches!(state, TransactionState::Prepared { .. }) {
+                prepared.insert(id, (entry.undone, Keys::new()));
+            }
+            found.insert(id, RecoveredTransaction { id, state, keys: Vec::new() });
+        }
+    }
+    if prepared.is_empty() {
+        return Ok(found.into_values().collect());
+    }
+    let checkpointer = shared.checkpointer.lock();
+    for (number, group) in shared.groups.iter().enumerate() {
+        let id = GroupId(u32::try_from(number).expect("there are u32 groups"));
+        let layers = group.layers.load();
+        for held in layers.active.rows() {
+            let row = held.key();
+            if let Some((undone, keys)) = row.content().tag.and_then(|tag| prepared.get_mut(&tag))
+                && undone.span_of(row.at()).is_none()
+            {
+                keys.insert((id, row.relation(), Bytes::copy_from_slice(row.key())));
+            }
+        }
+        if let (Some(base), Some(view)) = (checkpointer.bases.get(&id), &layers.base)
+            && base.tagged()?.iter().any(|tag| prepared.contains_key(tag))
+        {
+            guarded(|| add_stored_keys(view, id, &mut prepared))?;
+        }
+    }
+    for (id, (_, keys)) in prepared {
+        if let Some(transaction) = found.get_mut(&id) {
+            transaction.keys = keys.into_iter().collect();
+        }
+    }
+    Ok(found.into_values().collect())
+}
+
+/// Adds the keys that prepared transactions have written in a base.
+fn add_stored_keys(base: &BaseView, id: GroupId, prepared: &mut BTreeMap<TransactionId, (Undone, Keys)>) -> Result<(), StorageError> {
+    for version in base.versions.range::<&[u8]>(..).map_err(StorageError::base(&base.path))? {
+        let (key, content) = version.map_err(StorageError::base(&base.path))?;
+        let tag = Content::decode(content.value()).and_then(|content| content.tag);
+        if let Some((undone, keys)) = tag.and_then(|tag| prepared.get_mut(&tag))
+            && undone.span_of(VersionKey::timestamp(key.value())).is_none()
+        {
+            keys.insert((id, VersionKey::relation(key.value()), Bytes::copy_from_slice(VersionKey::key(key.value()))));
+        }
+    }
+    Ok(())
+}

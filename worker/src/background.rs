@@ -1,0 +1,59 @@
+//! The worker's background tasks. All of them end when the stop token is cancelled.
+//!
+//! [`start`] lists them all. [`heartbeat`] has the periodic exchanges with the catalog, and [`storage_cleanup`] removes the rows of dropped relations.
+//! The other tasks are in the folders that they serve.
+
+mod heartbeat;
+mod storage_cleanup;
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+use crate::core::Core;
+use crate::identity::Registered;
+use crate::index::feed_source;
+use crate::locks::deadlocks;
+
+/// Between looks at transactions that are silent, and at decisions that the log has refused.
+const TEND: Duration = Duration::from_secs(1);
+
+/// Starts them.
+pub(crate) fn start(core: &Arc<Core>, registered: Registered, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
+    // Before anything else can let go of log or versions that a feed still needs.
+    feed_source::load(core);
+    vec![
+        spawn("heartbeat", heartbeat::beat(Arc::clone(core), registered, stop.clone())),
+        spawn("catalog_position", heartbeat::note_catalog(Arc::clone(core), registered, stop.clone())),
+        spawn("oldest_snapshot", heartbeat::exchange_snapshots(Arc::clone(core), stop.clone())),
+        spawn("deadlocks", deadlocks::watch(Arc::clone(core), stop.clone())),
+        spawn("transactions", tend_transactions(Arc::clone(core), stop.clone())),
+        spawn("deferred_decisions", write_deferred(Arc::clone(core), stop.clone())),
+        spawn("index_feeds", feed_source::supervise(Arc::clone(core), stop.clone())),
+        spawn("storage_cleanup", storage_cleanup::run(Arc::clone(core), stop.clone())),
+    ]
+}
+
+fn spawn(name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    common::tasks::spawn(name, task)
+}
+
+async fn tend_transactions(core: Arc<Core>, stop: CancellationToken) {
+    loop {
+        if stop.run_until_cancelled(core.tend_transactions()).await.is_none() {
+            return;
+        }
+        if stop.run_until_cancelled(tokio::time::sleep(TEND)).await.is_none() {
+            return;
+        }
+    }
+}
+
+async fn write_deferred(core: Arc<Core>, stop: CancellationToken) {
+    while stop.run_until_cancelled(tokio::time::sleep(TEND)).await.is_some() {
+        stop.run_until_cancelled(core.pipeline.write_deferred()).await;
+    }
+}

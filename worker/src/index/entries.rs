@@ -1,0 +1,149 @@
+//! From a row to its entry in an index. See [`catalog::objects::IndexScope`] for the forms of keys.
+
+use bytes::Bytes;
+use catalog::objects::{Index, IndexScope, Table};
+use catalog::state::CatalogState;
+use common::datum::Datum;
+use common::ids::{Oid, PartitionId, RelationId, TransactionId};
+use common::row::{Field as StoredField, RowError, RowReader, encode_row};
+use common::types::{Scalar, SqlType};
+use partition::key::KeySchema;
+use query::stored_expression::IndexedValues;
+
+use crate::error::{Result, WorkerError};
+
+/// Bytes of the partition in front of a local index's keys.
+pub(crate) const PARTITION_PREFIX: usize = 8;
+
+/// The beginning of all keys of a partition in a local index.
+pub(crate) fn partition_prefix(partition: PartitionId) -> [u8; PARTITION_PREFIX] {
+    partition.0.to_be_bytes()
+}
+
+/// A key of a local index, from one that leaves the partition out.
+pub(crate) fn with_prefix(partition: PartitionId, key: &[u8]) -> Bytes {
+    [&partition_prefix(partition), key].concat().into()
+}
+
+/// One entry of an index.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Entry {
+    pub(crate) key: Bytes,
+    pub(crate) value: Bytes,
+    /// Whether another row may not have the same key.
+    pub(crate) unique: bool,
+}
+
+/// Makes an index's entries from its table's rows.
+#[derive(Clone, Debug)]
+pub(crate) struct EntryMaker {
+    pub(crate) oid: Oid,
+    pub(crate) storage: RelationId,
+    key: KeySchema,
+    local: bool,
+    indexed: IndexedValues,
+    /// Places in the stored row.
+    include: Vec<usize>,
+    value_types: Vec<SqlType>,
+    row_types: Vec<SqlType>,
+    missing: Vec<Datum>,
+    /// For each place of the stored row up to the last one that is read: whether it is read.
+    read: Vec<bool>,
+}
+
+/// The local indexes that a writer of a table maintains. Indexes that an open transaction has created or dropped count for that transaction alone.
+pub(crate) fn local_makers(state: &CatalogState, table: &Table, writer: Option<TransactionId>) -> Result<Vec<EntryMaker>> {
+    let is_maintained = |index: &Index| {
+        let is_retired = state.pending_tables(table.oid).any(|own| Some(own.transaction) == writer && own.retired.contains(&index.oid));
+        state.creator_of(index.storage).map_or(!is_retired, |creator| Some(creator) == writer)
+    };
+    let local = state.indexes_of(table).filter(|index| index.has_entries() && index.scope == IndexScope::Local);
+    local.filter(|index| is_maintained(index)).map(|index| EntryMaker::with_pending_columns(state, table, index)).collect()
+}
+
+impl EntryMaker {
+    /// For an index that may read columns which its transaction has added and not yet committed.
+    pub(crate) fn with_pending_columns(state: &CatalogState, table: &Table, index: &Index) -> Result<Self> {
+        let pending = state.pending_tables(table.oid).find(|own| Some(own.transaction) == state.creator_of(index.storage));
+        match pending.and_then(|own| own.columns.as_ref()) {
+            Some(columns) => Self::new(&Table { columns: columns.clone(), ..table.clone() }, index),
+            None => Self::new(table, index),
+        }
+    }
+
+    pub(crate) fn new(table: &Table, index: &Index) -> Result<Self> {
+        let place = |attnum: i16| usize::try_from(attnum - 1).unwrap_or(0);
+        let indexed = IndexedValues::new(table, index)?;
+        let include: Vec<usize> = index.include.iter().map(|attnum| place(*attnum)).collect();
+        // The feed of an asynchronous index begins again until the transaction that adds such a column has committed.
+        if indexed.places().chain(include.iter().copied()).any(|place| place >= table.columns.len()) {
+            return Err(WorkerError::UnknownIndex(index.oid));
+        }
+        let row_types = table.row_types();
+        let value_types = std::iter::once(Scalar::Bytea.into()).chain(include.iter().map(|&place| row_types[place])).collect();
+        let mut read = Vec::new();
+        for place in indexed.places().chain(include.iter().copied()) {
+            read.resize(read.len().max(place + 1), false);
+            read[place] = true;
+        }
+        let (key, local) = match &index.scope {
+            IndexScope::Local => (index.key.clone(), true),
+            IndexScope::Global { partitioning, .. } => (partitioning.key.clone(), false),
+        };
+        let missing = table.missing_values();
+        Ok(Self { oid: index.oid, storage: index.storage, key, local, indexed, include, value_types, row_types, missing, read })
+    }
+
+    /// The entry of a stored row; `None` for a row that a partial index does not have.
+    pub(crate) fn entry(&self, partition: PartitionId, table_key: &[u8], row: &[u8]) -> Result<Option<Entry>> {
+        let values = self.read(row)?;
+        if !self.indexed.covers(&values)? {
+            return Ok(None);
+        }
+        let indexed = self.indexed.of(&values)?;
+        let unique = self.indexed.are_unique(&indexed);
+        let mut key = Vec::with_capacity(PARTITION_PREFIX + 12 * indexed.len() + table_key.len());
+        if self.local {
+            key.extend_from_slice(&partition_prefix(partition));
+        }
+        self.key.encode(&indexed, &mut key)?;
+        if !unique {
+            key.extend_from_slice(table_key);
+        }
+        let included = self.include.iter().map(|&place| values[place].clone());
+        let fields: Vec<Datum> = std::iter::once(Datum::Bytea(Bytes::copy_from_slice(table_key))).chain(included).collect();
+        let mut value = Vec::with_capacity(table_key.len() + 8 * fields.len());
+        encode_row(&self.value_types, &fields, &mut value)?;
+        Ok(Some(Entry { key: key.into(), value: value.into(), unique }))
+    }
+
+    /// The values of the row's first columns; those that nobody wants are NULL.
+    fn read(&self, row: &[u8]) -> Result<Vec<Datum>> {
+        let mut reader = RowReader::new(row)?;
+        let mut values = vec![Datum::Null; self.read.len()];
+        for (place, value) in values.iter_mut().enumerate() {
+            let ty = self.row_types[place];
+            let field = reader.next_field(ty)?;
+            if self.read[place] {
+                *value = match field {
+                    Some(field) => field.to_datum(ty)?,
+                    None => self.missing.get(place).cloned().unwrap_or(Datum::Null),
+                };
+            }
+        }
+        Ok(values)
+    }
+}
+
+/// The table key in an entry's value.
+pub(crate) fn table_key(value: &[u8]) -> Result<Bytes> {
+    stored_key(value).map(Bytes::copy_from_slice)
+}
+
+/// The table key in an entry's value, without a copy.
+pub(crate) fn stored_key(entry: &[u8]) -> Result<&[u8]> {
+    match RowReader::new(entry)?.next_field(Scalar::Bytea.into())? {
+        Some(StoredField::Bytea(key)) => Ok(key),
+        _ => Err(RowError::Malformed("index entry without a table key").into()),
+    }
+}

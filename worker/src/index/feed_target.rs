@@ -1,0 +1,170 @@
+//! Asynchronous indexes, at the owner of the entries: takes batches of changes, and knows how far each source has come.
+//!
+//! A worker's log is one for all of its groups, so a source is a worker, named by its group 0. The watermark of an index and a source says: every
+//! commit of that source at or below it has its entries here. Changes become durable in one frame with the watermark that they reach. A batch without changes
+//! moves the watermark in memory alone: after a restart an older one is answered, and the source goes on from there, as nothing lies between.
+//!
+//! Entries carry the commit timestamps of their rows, so taking a change twice changes nothing.
+//!
+//! A source that has let go of its log rebuilds: it sends all its entries as of one snapshot, and this worker then removes the source's older
+//! entries. The changes between the old watermark and that snapshot never arrive, so the index is not fresh for any timestamp in this [`Gap`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use catalog::objects::Index;
+use catalog::state::CatalogState;
+use common::ids::{CatalogVersion, GroupId, Oid, RelationId, Timestamp, WorkerId};
+use rpc::worker_api::IndexFeedRequest;
+use storage::{Change, Frame, Record};
+
+use crate::commit::Job;
+use crate::core::Core;
+use crate::error::{Result, WorkerError};
+use crate::index::entries::stored_key;
+use crate::index::watermarks::{Gap, Mark, Source, Turn};
+
+/// Where watermarks are kept.
+const MARKS_GROUP: GroupId = GroupId(0);
+/// The group that stands for a worker's whole log.
+pub(crate) const SOURCE_GROUP: GroupId = GroupId(0);
+/// The longest wait for freshness that a caller may ask for.
+const FRESH_WAIT_MAX: Duration = Duration::from_secs(60);
+
+const MARK_PREFIX: &[u8] = b"index_mark/";
+const GAP_PREFIX: &[u8] = b"index_gap/";
+
+fn metadata_key(prefix: &[u8], storage: RelationId, (worker, group): Source) -> Bytes {
+    [prefix, &storage.0.to_be_bytes(), &worker.0.to_be_bytes(), &group.0.to_be_bytes()].concat().into()
+}
+
+impl Core {
+    /// See [`rpc::worker_api::WorkerApi::index_feed`].
+    pub(crate) async fn take_feed(self: &Arc<Self>, request: IndexFeedRequest) -> Result<Timestamp> {
+        let state = self.state(request.catalog_version).await?;
+        let index =
+            state.index(request.index).filter(|index| index.storage == request.storage).ok_or(WorkerError::UnknownIndex(request.index))?;
+        let turn = self.mark(index.storage, request.source).turn;
+        let _turn = turn.lock().await;
+        let mut mark = self.mark(index.storage, request.source);
+        if mark.watermark != request.after {
+            return Ok(mark.watermark);
+        }
+        let (up_to, source, ends_rebuild) = (request.up_to.max(mark.watermark), request.source, request.ends_rebuild);
+        let metadata =
+            |prefix, value| (MARKS_GROUP, Record::Metadata { key: metadata_key(prefix, index.storage, source), value: Some(value) });
+        let mut frame = self.entries_frame(&state, &index, request)?;
+        if ends_rebuild {
+            self.remove_older_entries(&state, &index, source.0, up_to).await?;
+            // Before its first watermark the index was not in use.
+            if mark.watermark > Timestamp::MIN {
+                let from = if self.engine.oldest_snapshot() < mark.gap.to { mark.gap.from } else { mark.watermark };
+                mark.gap = Gap { from, to: up_to };
+            }
+            frame.push(metadata(GAP_PREFIX, mark.gap.encode()));
+        }
+        if !frame.is_empty() {
+            frame.push(metadata(MARK_PREFIX, Bytes::copy_from_slice(&up_to.0.to_be_bytes())));
+            self.pipeline.submit(Job::plain(frame)).await?;
+        }
+        self.marks.known.lock().insert((index.storage, source), Mark { watermark: up_to, ..mark });
+        self.marks.moved.send_replace(());
+        Ok(up_to)
+    }
+
+    /// Deletes, as of the snapshot, the entries for the source's rows that it has not sent again.
+    async fn remove_older_entries(
+        self: &Arc<Self>,
+        state: &CatalogState,
+        index: &Index,
+        source: WorkerId,
+        snapshot: Timestamp,
+    ) -> Result<()> {
+        let table = state.table(index.table).ok_or(WorkerError::UnknownIndex(index.oid))?;
+        let (map, bounds) = state.partition_map(table.storage).zip(state.bounds(table.storage)).ok_or(WorkerError::StaleMap)?;
+        for partition in self.owned(state, index.storage) {
+            let mut from = Some(partition.range.lo.clone());
+            while let Some(lo) = from {
+                let entries = self.rows(index.storage, &partition, lo, Timestamp::MAX).await?;
+                let mut changes = Vec::new();
+                for (key, version, entry) in entries.rows {
+                    if version < snapshot && map.partitions[bounds.route(stored_key(&entry)?)].worker == source {
+                        changes.push(Change { relation: index.storage, key, value: None, before: None });
+                    }
+                }
+                if !changes.is_empty() {
+                    // The frame with the watermark syncs it.
+                    self.pipeline.submit(Job::plain(vec![(partition.group, Record::Write { at: snapshot, changes })]).buffered()).await?;
+                }
+                from = entries.next;
+            }
+        }
+        Ok(())
+    }
+
+    fn entries_frame(&self, state: &CatalogState, index: &Index, request: IndexFeedRequest) -> Result<Frame> {
+        let mut checked = BTreeSet::new();
+        let mut records: BTreeMap<(GroupId, Timestamp), Vec<Change>> = BTreeMap::new();
+        for change in request.changes {
+            if checked.insert(change.partition.id) {
+                self.check(state, index.storage, change.partition)?;
+            }
+            let entry = Change { relation: index.storage, key: change.key, value: change.value, before: None };
+            records.entry((change.partition.group, change.at)).or_default().push(entry);
+        }
+        Ok(records.into_iter().map(|((group, at), changes)| (group, Record::Write { at, changes })).collect())
+    }
+
+    /// The watermark of an index and a source, read from disk the first time.
+    fn mark(&self, storage: RelationId, source: Source) -> Mark {
+        let mut known = self.marks.known.lock();
+        let mark = known.entry((storage, source)).or_insert_with(|| {
+            let stored = |prefix| self.engine.metadata(MARKS_GROUP, &metadata_key(prefix, storage, source));
+            let at = stored(MARK_PREFIX).and_then(|bytes| bytes.as_ref().try_into().ok()).map_or(0, u64::from_be_bytes);
+            let gap = stored(GAP_PREFIX).and_then(|bytes| Gap::decode(&bytes)).unwrap_or_default();
+            Mark { watermark: Timestamp(at), gap, turn: Turn::default() }
+        });
+        mark.clone()
+    }
+
+    /// See [`rpc::worker_api::WorkerApi::index_fresh`].
+    pub(crate) async fn index_fresh(
+        &self,
+        version: CatalogVersion,
+        index: Oid,
+        storage: RelationId,
+        at: Timestamp,
+        wait_ms: u32,
+    ) -> Result<bool> {
+        let limit = Duration::from_millis(u64::from(wait_ms)).min(FRESH_WAIT_MAX);
+        let _known = self.state(version).await?;
+        let mut moved = self.marks.moved.subscribe();
+        let fresh = async {
+            loop {
+                let state = self.cache.current();
+                let index = state.index(index).ok_or(WorkerError::UnknownIndex(index))?;
+                if index.storage != storage {
+                    return Ok(false);
+                }
+                let marks: Vec<Mark> = self.sources(&state, &index).into_iter().map(|source| self.mark(index.storage, source)).collect();
+                if marks.iter().all(|mark| mark.watermark >= at) {
+                    return Ok(!marks.iter().any(|mark| mark.gap.has(at, self.engine.oldest_snapshot())));
+                }
+                // The sender lives as long as this worker.
+                let _moved = moved.changed().await;
+            }
+        };
+        tokio::time::timeout(limit, fresh).await.unwrap_or(Ok(false))
+    }
+
+    /// The sources that feed this worker's part of an index: none, when it has no part.
+    fn sources(&self, state: &CatalogState, index: &Index) -> BTreeSet<Source> {
+        if self.owned(state, index.storage).is_empty() {
+            return BTreeSet::new();
+        }
+        let map = state.table(index.table).and_then(|table| state.partition_map(table.storage));
+        map.iter().flat_map(|map| &map.partitions).map(|p| (p.worker, SOURCE_GROUP)).collect()
+    }
+}

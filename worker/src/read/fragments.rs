@@ -1,0 +1,17 @@
+//! Fragments: the part of a plan that runs beside the partitions that it reads. Its scans check that these are still this worker's.
+
+use std::sync::Arc;
+
+use rpc::worker_api::{BatchStream, FragmentRequest};
+
+use crate::core::Core;
+use crate::error::Result;
+use crate::read::scan::StorageScan;
+
+impl Core {
+    /// See [`rpc::worker_api::WorkerApi::fragment`].
+    pub(crate) async fn fragment(self: &Arc<Self>, request: FragmentRequest) -> Result<BatchStream> {
+        self.state(request.context.catalog_version).await?;
+        Ok(query::fragment::run(request, Arc::new(StorageScan::new(self)))?)
+    }
+}
