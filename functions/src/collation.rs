@@ -17,11 +17,11 @@ use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, lit};
 use types::collation::{Rules, text_of_key};
 use types::error::ValueError;
 
-use crate::casts::kernel::on_array;
 use crate::definition::{Args, Definition, columns, fail, row, text};
 use crate::error::{FunctionError, Result, internal, raise};
+use crate::family::Family;
+use crate::kernels::on_array;
 use crate::literals::{literal, null};
-use crate::registry::call_hidden;
 use crate::typed_expr::TypedExpr;
 
 /// How an expression came to its collation.
@@ -165,6 +165,8 @@ pub(crate) fn in_language(name: &str, derivation: Derivation, args: &[TypedExpr]
     Some(by_rules(key, arg, rules, Scalar::Text))
 }
 
+static FAMILY: Family = Family::new(definitions);
+
 pub(crate) fn definitions() -> Vec<Definition> {
     vec![
         columns("collation_class(text,text) bytea", |_, args| keys(args, Rules::write_class)).hidden(),
@@ -187,7 +189,7 @@ fn rules_of(args: &Args<'_>) -> Result<Arc<Rules>, ValueError> {
 fn by_rules(key: &str, arg: &TypedExpr, rules: &CollationDefinition, result: Scalar) -> TypedExpr {
     let types: Vec<SqlType> = vec![Scalar::Text.into(); 2];
     let locale = lit(rules.locale.clone().unwrap_or_default());
-    let expr = call_hidden(key, types, result.into(), vec![arg.expr.clone(), locale]);
+    let expr = FAMILY.call(key, types, result.into(), vec![arg.expr.clone(), locale]);
     crate::literals::fold(TypedExpr::new(expr, result))
 }
 
@@ -204,7 +206,7 @@ pub(crate) fn extreme_key(text: &TypedExpr, rules: &CollationDefinition) -> Type
 
 /// The text in a key of [`extreme_key`].
 pub(crate) fn text_of(key: Expr) -> Expr {
-    call_hidden("text_of_key(bytea) text", vec![Scalar::Bytea.into()], Scalar::Text.into(), vec![key])
+    FAMILY.call("text_of_key(bytea) text", vec![Scalar::Bytea.into()], Scalar::Text.into(), vec![key])
 }
 
 fn keys(args: &ScalarFunctionArgs, write: fn(&Rules, &str, &mut Vec<u8>)) -> DataFusionResult<ColumnarValue> {

@@ -10,9 +10,6 @@ use std::any::Any;
 use std::cell::RefCell;
 use std::sync::{Arc, LazyLock};
 
-use crate::casts::made::MadeCasts;
-use crate::error::FunctionError;
-use crate::routines::Routines;
 use async_trait::async_trait;
 use common::datum::Datum;
 use common::error::Report;
@@ -23,6 +20,10 @@ use datafusion::config::{ConfigEntry, ConfigExtension, ConfigOptions, ExtensionO
 use datafusion::error::{DataFusionError, Result as DataFusionResult};
 use serde::{Deserialize, Serialize};
 use types::format_settings::{ByteaOutput, DateFormat, DateOrder, FormatSettings, IntervalStyle, TimeZone};
+
+use crate::error::FunctionError;
+use crate::routines::Routines;
+use crate::user_casts::UserCasts;
 
 /// The session's settings that expressions read.
 #[derive(Clone, Debug, PartialEq)]
@@ -353,7 +354,7 @@ pub struct ExprContext<'a> {
 
 impl<'a> ExprContext<'a> {
     /// The casts that users made.
-    pub(crate) fn casts(&self) -> &'a MadeCasts {
+    pub(crate) fn casts(&self) -> &'a UserCasts {
         self.settings.routines.casts()
     }
 }

@@ -4,7 +4,7 @@
 //! a scalar Rust function over [`Datum`]s that is lifted to columns, a column kernel, or a rule that builds an expression out of
 //! others (so that `a = b` stays DataFusion's own comparison). Operators are definitions whose name is the operator's symbol.
 //!
-//! The signature's text is the key of the definition in plans that travel between nodes; see [`crate::registry`].
+//! The signature's text is the key of the definition in plans that travel between nodes; see [`crate::udf_names`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, Volatility};
 use types::error::ValueError;
 use types::letters::Letters;
 
-use crate::context::{CatalogLookup, ExprContext, SessionSettings};
+use crate::context::{CastContext, CatalogLookup, SessionSettings};
 use crate::error::Result;
 use crate::typed_expr::TypedExpr;
 
@@ -211,9 +211,20 @@ pub(crate) fn ask(signature: &str) -> Definition {
     Definition::new(signature, Body::Ask).volatile()
 }
 
+/// Lets a building rule use casts, operators and functions. `resolve` depends on all definitions, so it implements this for them.
+pub(crate) trait Resolver {
+    /// A cast whose result, if it is a numeric without modifier, may have any Arrow form.
+    fn coerce(&self, expr: TypedExpr, to: SqlType, context: CastContext) -> Result<TypedExpr>;
+    /// See [`crate::resolve::cast`].
+    fn cast(&self, expr: TypedExpr, to: SqlType, context: CastContext) -> Result<TypedExpr>;
+    fn call(&self, name: &str, args: Vec<TypedExpr>) -> Result<TypedExpr>;
+    fn binary_operator(&self, op: &str, left: TypedExpr, right: TypedExpr) -> Result<TypedExpr>;
+    fn unary_operator(&self, op: &str, operand: TypedExpr) -> Result<TypedExpr>;
+}
+
 /// What a building rule sees.
 pub(crate) struct Build<'a> {
-    pub(crate) cx: &'a ExprContext<'a>,
+    pub(crate) resolver: &'a dyn Resolver,
     pub(crate) name: &'a str,
     pub(crate) result: SqlType,
 }

@@ -1,5 +1,7 @@
 //! What the domains in a type want of its values: of a value itself, of an array's elements, of a row's columns.
 //!
+//! A domain is only a name: a type's scalar decides how values are stored and computed, and its alias is what users call it (`common::type_aliases`).
+//!
 //! [`Conditions`] are bound once for a type. A cast to the type is a function of the value that answers it unchanged ([`in_domain`]), so that the value is
 //! computed once however many conditions look at it; rows that are written are checked without a plan ([`Guard`]).
 

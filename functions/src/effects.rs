@@ -92,7 +92,7 @@ pub fn hides_null(plan: &LogicalPlan) -> bool {
 
 /// Whether a plan answers something else each time.
 pub fn is_volatile_plan(plan: &LogicalPlan) -> bool {
-    plan_has_part(plan, |part| part.is_volatile_node() && !crate::is_required_row(part))
+    plan_has_part(plan, |part| part.is_volatile_node() && !is_required_row(part))
 }
 
 /// Whether an expression is of a kind, or one within it; its subqueries are not looked into.
@@ -111,4 +111,13 @@ pub fn plan_has_part(plan: &LogicalPlan, mut is_it: impl FnMut(&Expr) -> bool) -
         node.apply_expressions(|expr| Ok(if has_part(expr, &mut is_it) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }))
     });
     !matches!(walked, Ok(TreeNodeRecursion::Continue))
+}
+
+/// `(condition, message)`: TRUE, or an error where the condition does not hold.
+pub(crate) const REQUIRED_ROW: &str = "required_row(bool,text) bool";
+
+/// Whether an expression is a [`required_row`].
+pub fn is_required_row(expr: &Expr) -> bool {
+    let name = REQUIRED_ROW.split('(').next().unwrap_or_default();
+    matches!(expr, Expr::ScalarFunction(call) if call.func.name().split('(').next() == Some(name))
 }

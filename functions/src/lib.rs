@@ -1,50 +1,47 @@
-//! PostgreSQL's operators, functions, casts and aggregates: how a name and argument types resolve, and how each is computed over
-//! columns.
+//! PostgreSQL's operators, functions, casts and aggregates: how a name and argument types resolve, and how each is computed over columns.
 //!
-//! - [`typed_expr`]: [`typed_expr::TypedExpr`], a DataFusion expression with its SQL type: what binding passes around.
-//! - [`context`]: what resolution and evaluation know of the session and of parameters.
-//! - `resolve`: PostgreSQL's rules (operators, functions, casts, common types) over the definition tables.
-//! - `definition`: one definition of a function serves rows and columns: a scalar Rust function with its SQL signature.
-//! - [`domains`]: what casts to domains check.
-//! - [`effects`]: which expressions may fail, or do more than compute.
-//! - [`routines`]: functions that users made.
-//! - one file for each family: `arithmetic`, `comparison`, `strings`, `datetime_functions`, `aggregates`, …
-//! - [`collation`]: which collation an expression has, and what that changes.
-//! - `registry`: from a function's unique name to its DataFusion object, for plans that come over the network.
+//! From the top down:
 //!
-//! Invariant: every expression that leaves this crate is fully cast: DataFusion's type coercion has nothing left to do. Arrow metadata
-//! carries no type information (it does not survive the plan codec): the SQL type is baked into the function where it matters.
+//! | module | contents |
+//! | --- | --- |
+//! | [`resolve`] | what the binder calls: overload resolution, coercion, the registry of all definitions |
+//! | `library`, `operators`, `casts`, `aggregates`, `windows` | the built-in definitions |
+//! | [`domains`] | the checks of casts to domains |
+//! | `definition`, `family`, `lifted`, `udf_names` | a function's signature and body, calls of it, its DataFusion UDF, and that UDF's name in plans |
+//! | [`typed_expr`], `literals`, [`collation`], `set_returning` | expressions with their SQL types and collations |
+//! | [`context`], [`routines`], [`user_casts`] | the session's settings and parameters, and its user-defined functions, operators and casts |
+//! | [`effects`] | which expressions may fail or have side effects |
+//! | `kernels`, [`sizes`], [`error`] | loops over columns, limits on the size of results, errors |
+//!
+//! Definitions do not depend on `resolve`. One that needs a cast or another operator asks the `definition::Resolver` that it is given.
+//!
+//! Every expression that leaves this crate is fully cast, so DataFusion's type coercion has nothing left to do.
+//!
+//! SQL types stay outside Arrow. Arrow's types do not distinguish text from json, and its metadata does not survive the plan codec. The SQL type is
+//! therefore kept beside the expression, and is part of the function's name where it matters.
 
 mod aggregates;
-mod arrays;
-pub mod casts;
+mod casts;
 pub mod collation;
-mod common_types;
-mod conditional;
 pub mod context;
-mod decimals;
 mod definition;
 pub mod domains;
 pub mod effects;
 pub mod error;
-mod keys;
+mod family;
+mod kernels;
 mod library;
 mod lifted;
 mod literals;
-mod named_arguments;
-mod operators_arithmetic;
-mod operators_compare;
-mod polymorphs;
-mod primitive_columns;
-pub mod registry;
-mod resolution;
+mod operators;
 pub mod resolve;
 pub mod routines;
-mod row_counts;
-mod samples;
 mod set_returning;
 pub mod sizes;
 pub mod typed_expr;
+mod udf_names;
+pub mod user_casts;
 mod windows;
 
-pub use library::catalog_information::{CURSOR_ROW_KEY, CURSOR_ROW_TABLE, cursor_row_key, cursor_row_table, is_required_row, required_row};
+pub use effects::is_required_row;
+pub use library::system::catalog_information::{CURSOR_ROW_KEY, CURSOR_ROW_TABLE, cursor_row_key, cursor_row_table, required_row};

@@ -1,94 +1,73 @@
-//! The library of functions and of operators on other things than numbers, by subject.
+//! The built-in scalar functions, and the operators of types other than numbers, by subject.
+//!
+//! Each file lists its functions in `definitions()`; a new file is added to the list below. Larger subjects have folders: [`text`], [`datetime`],
+//! [`json`], [`container`] and [`system`].
 
-mod aggregate_steps;
-mod arrays;
 mod bit_strings;
 mod bytea;
 mod cast_functions;
-pub(crate) mod catalog_information;
-mod catalog_records;
-mod datetime_extract;
-mod datetime_make;
-mod datetime_now;
-mod datetime_operators;
-mod datetime_zone;
+pub(crate) mod container;
+pub(crate) mod datetime;
 mod enums;
-pub(crate) mod figure_parts;
-mod formatting;
 pub(crate) mod geometry;
+pub(crate) mod geometry_subscripts;
 mod hashes;
-pub(crate) mod json_building;
-mod json_operators;
-mod json_paths;
-mod json_sets;
-mod locking;
-mod log_positions;
+pub(crate) mod json;
 mod mathematics;
 pub(crate) mod money;
-pub(crate) mod multiranges;
 pub(crate) mod networks;
-mod notifications;
 mod operator_functions;
-pub(crate) mod patterns;
 mod random;
-pub(crate) mod ranges;
-mod record_images;
-pub(crate) mod records;
-mod regexps;
-pub(crate) mod session_information;
-pub(crate) mod sets;
-mod strings;
-mod text_columns;
-mod times_with_zone;
-mod transaction_ids;
-mod wire_forms;
+mod send_functions;
+pub(crate) mod system;
+pub(crate) mod text;
 
 use crate::definition::Definition;
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let families: Vec<Vec<Definition>> = vec![
-        datetime_extract::definitions(),
-        datetime_make::definitions(),
-        datetime_now::definitions(),
-        datetime_operators::definitions(),
-        datetime_zone::definitions(),
+        datetime::extract::definitions(),
+        datetime::constructors::definitions(),
+        datetime::now::definitions(),
+        datetime::operators::definitions(),
+        datetime::at_time_zone::definitions(),
         bit_strings::definitions(),
         cast_functions::definitions(),
         networks::definitions(),
         operator_functions::definitions(),
-        ranges::definitions(),
-        multiranges::definitions(),
-        record_images::definitions(),
-        records::definitions(),
-        times_with_zone::definitions(),
+        container::ranges::definitions(),
+        container::multiranges::definitions(),
+        container::record_images::definitions(),
+        container::records::definitions(),
+        datetime::timetz::definitions(),
         enums::definitions(),
-        formatting::definitions(),
-        figure_parts::definitions(),
-        catalog_records::definitions(),
+        text::formatting::definitions(),
+        geometry_subscripts::definitions(),
+        system::catalog_records::definitions(),
         geometry::definitions(),
         hashes::definitions(),
         money::definitions(),
-        transaction_ids::definitions(),
-        wire_forms::definitions(),
-        aggregate_steps::definitions(),
-        patterns::definitions(),
-        arrays::definitions(),
-        catalog_information::definitions(),
-        json_building::definitions(),
-        json_operators::definitions(),
-        json_paths::definitions(),
-        json_sets::definitions(),
-        locking::definitions(),
-        notifications::definitions(),
-        log_positions::definitions(),
-        session_information::definitions(),
-        sets::definitions(),
+        system::transaction_ids::definitions(),
+        send_functions::definitions(),
+        crate::aggregates::transition_functions::definitions(),
+        text::patterns::definitions(),
+        container::arrays::definitions(),
+        system::catalog_information::definitions(),
+        json::constructors::definitions(),
+        json::operators::definitions(),
+        json::paths::definitions(),
+        json::set_returning::definitions(),
+        system::locking::definitions(),
+        system::notifications::definitions(),
+        system::lsn::definitions(),
+        system::session_information::definitions(),
+        container::record_sets::definitions(),
         bytea::definitions(),
         mathematics::definitions(),
         random::definitions(),
-        regexps::definitions(),
-        strings::definitions(),
-        text_columns::definitions(),
+        text::regexps::definitions(),
+        text::strings::definitions(),
+        text::kernels::definitions(),
     ];
     families.into_iter().flatten().collect()
 }

@@ -25,14 +25,14 @@ use datafusion::logical_expr::async_udf::{AsyncScalarUDF, AsyncScalarUDFImpl};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature};
+use types::error::ValueError;
+use types::object_names;
 
 use crate::context::settings_of;
 use crate::definition::{Args, Body, Call, Definition, WaitFn};
 use crate::error::{internal, raise, raise_row};
 use crate::routines::Invocation;
 use crate::sizes::ResultSize;
-use types::error::ValueError;
-use types::object_names;
 
 /// What a call costs besides its rows, in [`interrupt::ticks`].
 const ROWLESS_TICKS: usize = 64;
@@ -40,7 +40,7 @@ const ROWLESS_TICKS: usize = 64;
 /// A definition with the SQL types of its arguments and result.
 #[derive(Debug)]
 pub(crate) struct LiftedFunction {
-    /// Unique: the definition's key and, where that does not tell them, the types. See [`crate::registry`].
+    /// Unique: the definition's key and, where that does not tell them, the types. See [`crate::udf_names`].
     name: String,
     definition: &'static Definition,
     arg_types: Vec<SqlType>,
@@ -75,7 +75,7 @@ impl Hash for LiftedFunction {
 
 impl LiftedFunction {
     pub(crate) fn new(definition: &'static Definition, arg_types: Vec<SqlType>, result: SqlType) -> Self {
-        let name = crate::registry::unique_name(definition, &arg_types, result);
+        let name = crate::udf_names::unique_name(definition, &arg_types, result);
         let signature = match definition.body {
             // DataFusion does not ask asynchronous functions how to coerce.
             Body::Ask if arg_types.is_empty() => Signature::nullary(definition.volatility),
@@ -88,7 +88,7 @@ impl LiftedFunction {
     /// The same in a collation.
     pub(crate) fn collated(mut self, collation: Option<Collation>) -> Self {
         if let Some(collation) = collation {
-            self.name = crate::registry::collated_name(&self.name, collation);
+            self.name = crate::udf_names::collated_name(&self.name, collation);
         }
         Self { collation, ..self }
     }
@@ -100,7 +100,7 @@ impl LiftedFunction {
 
     /// The same with an array for the last arguments.
     pub(crate) fn spreading(mut self) -> Self {
-        self.name = crate::registry::spread_name(self.definition, &self.arg_types, self.result);
+        self.name = crate::udf_names::spread_name(self.definition, &self.arg_types, self.result);
         self.spreads = true;
         self
     }

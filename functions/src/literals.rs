@@ -12,7 +12,7 @@ use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, Volatility};
 
-use crate::context::{CastContext, ExprContext};
+use crate::context::ExprContext;
 use crate::error::{FunctionError, Result};
 use crate::typed_expr::{DECIMAL128_DIGITS, DecimalForm, TypedExpr};
 
@@ -82,13 +82,13 @@ pub fn parameter(cx: &ExprContext<'_>, index: usize) -> TypedExpr {
     placeholder(index, cx.parameters.note(index, None).unwrap_or(Scalar::Unknown.into()))
 }
 
-fn placeholder(index: usize, ty: SqlType) -> TypedExpr {
+pub(crate) fn placeholder(index: usize, ty: SqlType) -> TypedExpr {
     let field = (ty.scalar != Scalar::Unknown).then(|| Arc::new(Field::new("", ty.arrow(), true)));
     TypedExpr::new(Expr::Placeholder(Placeholder::new_with_field(format!("${index}"), field)), ty)
 }
 
 /// The number of a parameter whose type is open.
-fn open_parameter(expr: &TypedExpr) -> Option<usize> {
+pub(crate) fn open_parameter(expr: &TypedExpr) -> Option<usize> {
     match &expr.expr {
         Expr::Placeholder(placeholder) if expr.is_unknown() => placeholder.id.strip_prefix('$')?.parse().ok(),
         _ => None,
@@ -105,19 +105,6 @@ pub(crate) fn decide_parameter(cx: &ExprContext<'_>, expr: &TypedExpr, ty: SqlTy
     }
 }
 
-/// An expression of type unknown where any type is taken: as [`settle_unknown`], but that a parameter stays open, which is an error unless it is
-/// decided before.
-pub fn leave_open(cx: &ExprContext<'_>, expr: TypedExpr) -> Result<TypedExpr> {
-    let Some(index) = open_parameter(&expr) else { return settle_unknown(cx, expr) };
-    match cx.parameters.get(index) {
-        Some(ty) => Ok(placeholder(index, ty)),
-        None => {
-            cx.parameters.leave_open(index);
-            Ok(placeholder(index, Scalar::Text.into()))
-        }
-    }
-}
-
 /// Whether this is a parameter whose type is open.
 pub fn is_open_parameter(expr: &TypedExpr) -> bool {
     open_parameter(expr).is_some()
@@ -129,11 +116,6 @@ pub fn refreshed(cx: &ExprContext<'_>, expr: TypedExpr) -> TypedExpr {
         Some((index, ty)) => placeholder(index, ty),
         None => expr,
     }
-}
-
-/// An expression of type unknown becomes text: output columns, legs of a set operation.
-pub fn settle_unknown(cx: &ExprContext<'_>, expr: TypedExpr) -> Result<TypedExpr> {
-    if expr.is_unknown() { crate::casts::cast(cx, expr, Scalar::Text.into(), CastContext::Implicit) } else { Ok(expr) }
 }
 
 /// A numeric constant in the smallest decimal form that holds it exactly; `None` when none does.

@@ -1,34 +1,65 @@
-//! What binding calls: operators, functions, casts and aggregates by name, with PostgreSQL's types and errors.
+//! What the binder calls: resolves operators, functions, casts and aggregates by name, with PostgreSQL's types and errors.
+//! This file re-exports the binder's whole interface.
+//!
+//! | module | contents |
+//! | --- | --- |
+//! | [`registry`] | all definitions, by name and by key |
+//! | `overloads`, `polymorphic_types`, `named_arguments` | which definition a call means |
+//! | `coercion`, `common_types` | casts of expressions; the common type of several |
+//! | [`routines`] | calls of user-defined functions and operators |
+//! | `aggregates`, `windows`, `set_returning` | calls of these kinds of functions |
+//! | `arrays`, `conditional` | syntax that is no plain call: subscripts, `ANY`, `IN`, COALESCE, NULLIF |
+//! | `sort_keys`, `row_counts`, `samples` | the arguments of ORDER BY and GROUP BY, LIMIT and OFFSET, TABLESAMPLE |
+
+mod aggregates;
+mod arrays;
+mod coercion;
+mod common_types;
+mod conditional;
+mod named_arguments;
+mod overloads;
+mod polymorphic_types;
+pub mod registry;
+pub mod routines;
+mod row_counts;
+mod samples;
+mod set_returning;
+mod sort_keys;
+mod windows;
 
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::Expr;
 
-pub use crate::aggregates::{AggregateCall, SortKey, aggregate, is_aggregate, takes as aggregate_takes};
-pub use crate::arrays::{Subscript, any_all, array_constructor, assign_subscript, in_list, subscript};
-
-pub use crate::casts::{assignment_cast, cast};
-pub use crate::common_types::{CASE_WITH_ELSE, common_type, to_boolean, unify};
-pub use crate::domains::in_domain;
-pub use crate::keys::{check_equality, check_order, group_key_expr, sort_key_expr};
-pub use crate::library::records::{row_entries, row_field, row_fields, row_is_null, row_value, with_row_field};
-pub use crate::library::sets::{defined_record_set, is_defined_record_set};
-pub use crate::literals::{
-    constant, is_open_parameter, leave_open, literal, parameter, refreshed, scalar_value, settle_unknown, unknown_literal,
-};
-pub use crate::named_arguments::arrange as arrange_named_arguments;
-pub use crate::row_counts::row_count;
-pub use crate::samples::{sample_percentage, sample_seed};
-pub use crate::set_returning::{SetReturning, is_set_returning, ordinality, set_of_one, set_returning};
-pub use crate::windows::{Exclusion, FrameEnd, FrameUnits, SoughtFrame, WindowCall, is_window, window};
-
-use crate::casts::{coerce, paths};
-use crate::conditional;
+use self::coercion::coerce;
+use self::overloads::{Selection, apply, is_exact, select, select_operator, select_variadic};
+use crate::casts::paths;
 use crate::context::{CastContext, ExprContext};
+use crate::definition::Resolver;
 use crate::error::{FunctionError, Result};
-use crate::registry;
-use crate::resolution::{Selection, apply, is_exact, select, select_operator, select_variadic, type_list, type_word};
-pub use crate::resolution::{Signature, casts_implicitly};
-use crate::typed_expr::TypedExpr;
+use crate::typed_expr::{TypedExpr, type_list, type_word};
+
+pub use self::aggregates::{aggregate, is_aggregate, takes as aggregate_takes};
+pub use self::arrays::{Subscript, any_all, array_constructor, assign_subscript, in_list, subscript};
+pub use crate::aggregates::{AggregateCall, SortKey};
+
+pub use self::coercion::{assignment_cast, cast};
+pub use self::coercion::{leave_open, settle_unknown};
+pub use self::common_types::{CASE_WITH_ELSE, common_type, to_boolean, unify};
+pub use self::named_arguments::arrange as arrange_named_arguments;
+pub use self::row_counts::row_count;
+pub use self::samples::{sample_percentage, sample_seed};
+pub use self::set_returning::{defined_record_set, is_defined_record_set};
+pub use self::set_returning::{is_set_returning, set_returning};
+pub use self::sort_keys::{group_key_expr, sort_key_expr};
+pub use self::windows::{is_window, window};
+pub use crate::domains::in_domain;
+pub use crate::library::container::records::{row_entries, row_field, row_fields, row_is_null, row_value, with_row_field};
+pub use crate::literals::{constant, is_open_parameter, literal, parameter, refreshed, scalar_value, unknown_literal};
+pub use crate::operators::keys::{check_equality, check_order};
+pub use crate::set_returning::{SetReturning, ordinality, set_of_one};
+pub use crate::windows::{Exclusion, FrameEnd, FrameUnits, SoughtFrame, WindowCall};
+
+pub use self::overloads::{Signature, casts_implicitly};
 
 /// `left op right`.
 pub fn binary_operator(cx: &ExprContext<'_>, op: &str, left: TypedExpr, right: TypedExpr) -> Result<TypedExpr> {
@@ -38,8 +69,8 @@ pub fn binary_operator(cx: &ExprContext<'_>, op: &str, left: TypedExpr, right: T
         "IS DISTINCT FROM" | "IS NOT DISTINCT FROM" => "=",
         other => other,
     };
-    if crate::operators_compare::SYMBOLS.contains(&symbol) {
-        crate::library::records::check_comparable(left.ty, right.ty)?;
+    if crate::operators::comparison::SYMBOLS.contains(&symbol) {
+        crate::library::container::records::check_comparable(left.ty, right.ty)?;
     }
     let types = [left.ty, right.ty];
     let shown = if symbol == "=" { "=" } else { op };
@@ -162,7 +193,7 @@ pub fn operator_signature(cx: &ExprContext<'_>, symbol: &str, types: &[SqlType])
 pub fn call_signature(cx: &ExprContext<'_>, name: &str, types: &[SqlType], variadic: bool) -> Option<Signature> {
     let definitions: &'static [&'static crate::definition::Definition] = match (registry::is_operator_symbol(name), is_aggregate(name)) {
         (true, _) => return None,
-        (false, true) => crate::aggregates::definitions(name),
+        (false, true) => aggregates::definitions(name),
         (false, false) => registry::named(name),
     };
     Signature::chosen(
@@ -185,7 +216,7 @@ pub fn function_exists(name: &str) -> bool {
 
 /// Whether one of the server's own functions takes values of these types, and just these; `None`: none does.
 pub fn function_takes(cx: &ExprContext<'_>, name: &str, types: &[SqlType]) -> Option<bool> {
-    crate::resolution::takes(cx.casts(), registry::named(name), types)
+    overloads::takes(cx.casts(), registry::named(name), types)
 }
 
 /// Whether PostgreSQL has a function of that name which is not here.
@@ -211,4 +242,26 @@ pub fn is_volatile(expr: &Expr) -> bool {
 pub fn possibly_null(value: TypedExpr) -> TypedExpr {
     let expr = registry::call_hidden("coalesce(variadic any) any", vec![value.ty], value.ty, vec![value.expr]);
     TypedExpr { expr, ..value }
+}
+
+impl Resolver for ExprContext<'_> {
+    fn coerce(&self, expr: TypedExpr, to: SqlType, context: CastContext) -> Result<TypedExpr> {
+        coerce(self, expr, to, context)
+    }
+
+    fn cast(&self, expr: TypedExpr, to: SqlType, context: CastContext) -> Result<TypedExpr> {
+        cast(self, expr, to, context)
+    }
+
+    fn call(&self, name: &str, args: Vec<TypedExpr>) -> Result<TypedExpr> {
+        call(self, name, args, false)
+    }
+
+    fn binary_operator(&self, op: &str, left: TypedExpr, right: TypedExpr) -> Result<TypedExpr> {
+        binary_operator(self, op, left, right)
+    }
+
+    fn unary_operator(&self, op: &str, operand: TypedExpr) -> Result<TypedExpr> {
+        unary_operator(self, op, operand)
+    }
 }

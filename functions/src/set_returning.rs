@@ -1,4 +1,4 @@
-//! Functions that return sets: an expression gives each row its list, and the query unnests it.
+//! Set-returning functions: an expression computes a list for each row, and the query unnests it. `resolve::set_returning` resolves their calls.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -15,11 +15,9 @@ use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
 use types::datetime;
 use types::error::ValueError;
 
-use crate::context::ExprContext;
 use crate::definition::{Args, Call, Definition, columns_typed, fail, row};
-use crate::error::{FunctionError, Result, internal};
-use crate::registry;
-use crate::resolution::{Selection, apply, select, type_list};
+use crate::error::{Result, internal};
+use crate::family::Family;
 use crate::typed_expr::TypedExpr;
 
 /// No list is longer: a list is one value, and has to fit into memory.
@@ -42,6 +40,8 @@ pub struct SetReturning {
 pub(crate) const PREFIX: &str = "set_of_";
 
 const SET_OF_ONE: &str = "set_of_one(any) any";
+
+static FAMILY: Family = Family::new(definitions);
 
 pub(crate) fn definitions() -> Vec<Definition> {
     vec![
@@ -115,36 +115,9 @@ fn timestamps(args: &Args<'_>) -> Result<Datum, ValueError> {
     })
 }
 
-fn named(name: &str) -> &'static [&'static Definition] {
-    registry::named(&format!("{PREFIX}{name}"))
-}
-
-/// Whether the name is a set-returning function's.
-pub fn is_set_returning(name: &str) -> bool {
-    !named(name).is_empty() || crate::library::sets::is_record_set(name)
-}
-
-/// Resolves a call of a set-returning function.
-pub fn set_returning(cx: &ExprContext<'_>, name: &str, args: Vec<TypedExpr>) -> Result<SetReturning> {
-    if let Some(records) = crate::library::sets::record_set(cx, name, &args) {
-        return records;
-    }
-    let types: Vec<SqlType> = args.iter().map(|a| a.ty).collect();
-    let shown = format!("{name}({})", type_list(&args));
-    match select(cx.casts(), named(name), &types) {
-        Selection::Found(candidate) => {
-            let expr = apply(cx, &candidate, args, name)?;
-            let ty = row_type(name, expr.ty);
-            Ok(SetReturning { expr, columns: vec![(column_name(name).to_owned(), ty)], of_records: false, as_row: None })
-        }
-        Selection::Nothing => Err(FunctionError::UndefinedFunction(shown)),
-        Selection::Ambiguous => Err(FunctionError::AmbiguousFunction(shown)),
-    }
-}
-
 /// The set of one value, for a function that stands beside sets.
 pub fn set_of_one(value: TypedExpr) -> SetReturning {
-    let list = TypedExpr::new(registry::call_hidden(SET_OF_ONE, vec![value.ty], value.ty, vec![value.expr]), value.ty);
+    let list = TypedExpr::new(FAMILY.call(SET_OF_ONE, vec![value.ty], value.ty, vec![value.expr]), value.ty);
     SetReturning { expr: list.collated(value.collation), columns: vec![(String::new(), value.ty)], of_records: false, as_row: None }
 }
 
@@ -153,7 +126,7 @@ pub fn ordinality(sets: &[SetReturning]) -> SetReturning {
     let ty = SqlType::array_of(Scalar::Int8.into());
     let types = sets.iter().map(|set| set.expr.ty.without_typmod()).collect();
     let lists = sets.iter().map(|set| set.expr.expr.clone()).collect();
-    let expr = TypedExpr::new(registry::call_hidden("numbers_of(variadic any) int8[]", types, ty, lists), ty);
+    let expr = TypedExpr::new(FAMILY.call("numbers_of(variadic any) int8[]", types, ty, lists), ty);
     SetReturning { expr, columns: vec![("ordinality".into(), Scalar::Int8.into())], of_records: false, as_row: None }
 }
 
@@ -182,13 +155,4 @@ fn numbers_of(_: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<Colum
 /// of arrays.
 pub(crate) fn row_type(name: &str, result: SqlType) -> SqlType {
     if matches!(name, "regexp_matches" | "one") { result } else { result.element() }
-}
-
-/// The name of the only column, where it is not the function's.
-fn column_name(name: &str) -> &'static str {
-    match name {
-        "jsonb_array_elements" | "json_array_elements" | "jsonb_array_elements_text" | "json_array_elements_text" => "value",
-        "pg_partition_ancestors" => "relid",
-        _ => "",
-    }
 }

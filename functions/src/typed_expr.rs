@@ -102,3 +102,13 @@ impl TypedExpr {
         self.ty.scalar == Scalar::Unknown && !self.ty.is_array
     }
 }
+
+/// The types of arguments as error messages list them.
+pub(crate) fn type_list(args: &[TypedExpr]) -> String {
+    args.iter().map(|a| type_word(a.ty)).collect::<Vec<_>>().join(", ")
+}
+
+/// A type as error messages name it.
+pub(crate) fn type_word(ty: SqlType) -> String {
+    ty.plain_name()
+}

@@ -19,8 +19,7 @@ use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::physical_expr::create_physical_expr;
 use functions::context::{ExprContext, ParameterTypes, SessionSettings};
-use functions::registry;
-use functions::resolve;
+use functions::resolve::{self, registry};
 
 /// 2024-03-05 12:34:56.789 UTC, at which all tests run.
 const NOW: i64 = 1_709_642_096_789_000;

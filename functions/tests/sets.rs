@@ -14,8 +14,7 @@ use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::physical_expr::create_physical_expr;
 use functions::context::{CastContext, ExprContext, ParameterTypes, SessionSettings};
-use functions::registry;
-use functions::resolve;
+use functions::resolve::{self, registry};
 
 /// Calls a function with arguments written as `value` or `value::type`; answers its rows or its error.
 fn rows(name: &str, args: &[&str]) -> Result<Vec<String>, String> {

@@ -18,17 +18,17 @@ use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMerge
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlan, Partitioning, displayable};
 
-use crate::access::{Route, RouteKind};
-use crate::apply::ApplyKind;
-use crate::apply_exec::ApplyExec;
-use crate::batch_limits::LimitedExec;
-use crate::call_order::CallsExec;
-use crate::equivalences::VaryingExec;
-use crate::gather::GatherExec;
-use crate::index_lookup::IndexLookupExec;
-use crate::scan_exec::ScanExec;
-use crate::scatter_exec::ScatterExec;
-use crate::yielding::{CheckpointExec, written_condition};
+use crate::access::paths::{Route, RouteKind};
+use crate::distributed::scatter::ScatterExec;
+use crate::exec::apply::ApplyExec;
+use crate::exec::batch_limits::LimitedExec;
+use crate::exec::call_order::CallsExec;
+use crate::exec::gather::GatherExec;
+use crate::exec::index_lookup::IndexLookupExec;
+use crate::exec::scan::ScanExec;
+use crate::exec::yielding::{CheckpointExec, written_condition};
+use crate::optimizer::apply::ApplyKind;
+use crate::optimizer::equivalences::VaryingExec;
 
 mod expressions;
 
@@ -115,7 +115,7 @@ fn write_dependent(plan: &LogicalPlan, depth: usize, lines: &mut Vec<String>) {
         LogicalPlan::TableScan(scan) => {
             let filters = scan.filters.iter().map(|f| logical(&f.to_string())).collect::<Vec<_>>().join(", ");
             let condition = if filters.is_empty() { String::new() } else { format!(", partitions by {filters}") };
-            format!("Scan: {}{condition}", crate::table::name_of(scan))
+            format!("Scan: {}{condition}", crate::access::table::name_of(scan))
         }
         LogicalPlan::Projection(projection) => {
             let exprs = projection.expr.iter().map(|e| logical(&e.clone().unalias().to_string())).collect::<Vec<_>>().join(", ");

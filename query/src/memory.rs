@@ -4,6 +4,7 @@
 //! [`Reservation`]. What is refused either spills ([`Spool`], [`SpillFile`], and DataFusion's sorts and aggregates) or fails with 53200.
 //! Batches on their way between operators are not reserved: they are kept small instead (`batch_limits`).
 
+pub mod batch_sizes;
 mod pool;
 mod spill;
 

@@ -9,16 +9,7 @@ use datafusion::common::{ParamValues, ScalarValue};
 use datafusion::error::Result;
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
-use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
-use datafusion::optimizer::decorrelate_lateral_join::DecorrelateLateralJoin;
-use datafusion::optimizer::decorrelate_predicate_subquery::DecorrelatePredicateSubquery;
-use datafusion::optimizer::eliminate_filter::EliminateFilter;
-use datafusion::optimizer::eliminate_limit::EliminateLimit;
-use datafusion::optimizer::scalar_subquery_to_join::ScalarSubqueryToJoin;
-use datafusion::optimizer::{Analyzer, AnalyzerRule, Optimizer, OptimizerRule};
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
-use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
-use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
+use datafusion::optimizer::{Analyzer, Optimizer};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
 use functions::context::CatalogExtension;
@@ -27,30 +18,19 @@ use functions::resolve;
 use futures::StreamExt;
 use rpc::worker_api::BatchStream;
 
-use crate::apply_exec::QueryPlanner;
-use crate::apply_placement::PlaceApplies;
-use crate::batch_limits::LimitBatches;
-use crate::call_order::KeepCallOrder;
 use crate::context::StatementContext;
-use crate::correlation::{self, ApplyTheRest, Tolerant};
-use crate::dependencies::ForgetDependencies;
-use crate::equivalences::ForgetEquivalences;
 use crate::errors::report;
-use crate::filter_placement::PlaceFilters;
-use crate::gather::{GatherUnions, streams};
-use crate::join_keys::KeysOfEqualities;
-use crate::lost_order::{KeepWrittenSorts, SortWhereOrderIsLost};
+use crate::exec::apply::QueryPlanner;
+use crate::exec::batch_limits::LimitBatches;
+use crate::exec::gather::streams;
+use crate::exec::yielding::{self, Polled};
 use crate::memory;
-use crate::projection_placement::PlaceProjections;
-use crate::recursion::OwnRecursion;
-use crate::scatter_rule::{Colocate, PushIntoScatter};
-use crate::simplify::{Simplify, check_constants};
-use crate::yielding::{self, AddCheckpoints, Polled};
+use crate::optimizer::decorrelation;
+use crate::optimizer::rules;
+use crate::optimizer::simplify::check_constants;
 
 /// Bytes that a merge of ordered streams may read ahead.
 const READ_AHEAD_BYTES: usize = 4 << 20;
-
-type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
 /// One shared, trimmed session state.
 #[derive(Debug)]
@@ -76,20 +56,17 @@ impl Planner {
         options.execution.skip_physical_aggregate_schema_check = true;
         // In place of a sort that is not needed, at most this much is read ahead.
         options.execution.sort_pushdown_buffer_capacity = READ_AHEAD_BYTES;
-        // The binder has cast everything already.
-        let analyzer = Analyzer::with_rules(vec![Arc::new(ResolveGroupingFunction) as Arc<dyn AnalyzerRule + Send + Sync>]);
-        let simplifier = Optimizer::with_rules(vec![Arc::new(Simplify), Arc::new(EliminateFilter::new()), Arc::new(EliminateLimit::new())]);
-        let simplifier = Arc::new(simplifier);
+        let simplifier = Arc::new(rules::simplifier());
         let state = SessionStateBuilder::new()
             .with_config(config)
             .with_runtime_env(memory::runtime())
             .with_analyzer_rules(Vec::new())
-            .with_optimizer_rules(yielding::checked_logical(logical_rules()))
+            .with_optimizer_rules(yielding::checked_logical(rules::logical()?))
             .with_query_planner(Arc::new(QueryPlanner::new(Arc::clone(&simplifier))))
-            .with_physical_optimizer_rules(yielding::checked_physical(physical_rules()))
+            .with_physical_optimizer_rules(yielding::checked_physical(rules::physical()?))
             .with_physical_optimizer_rule(Arc::new(LimitBatches))
             .build();
-        Ok(Self { state, analyzer, simplifier })
+        Ok(Self { state, analyzer: rules::analyzer(), simplifier })
     }
 
     fn state_for(&self, context: &Arc<StatementContext>) -> SessionState {
@@ -113,7 +90,7 @@ impl Planner {
     /// The plan with all logical rules applied. It may keep placeholders. A plan that [`is_cacheable`] says yes to serves other statements too.
     pub fn optimise(&self, plan: &LogicalPlan, context: &Arc<StatementContext>) -> Result<LogicalPlan, Report> {
         let state = self.state_for(context);
-        let optimised = correlation::prepare(plan.clone())
+        let optimised = decorrelation::prepare(plan.clone())
             .and_then(|plan| self.analyzer.execute_and_check(plan, state.config_options(), |_, _| {}))
             .and_then(|plan| state.optimizer().optimize(plan, &state, |_, _| {}))
             .map_err(|e| report(&e))?;
@@ -158,64 +135,105 @@ impl Planner {
     }
 }
 
-/// DataFusion's rules; those that turn subqueries into joins are followed by the one that makes applies of what they left.
-fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
-    let mut rules: Vec<Arc<dyn OptimizerRule + Send + Sync>> = Vec::new();
-    for rule in Optimizer::new().rules {
-        match rule.name() {
-            "decorrelate_predicate_subquery" => rules.push(Arc::new(Tolerant(DecorrelatePredicateSubquery::new()))),
-            "scalar_subquery_to_join" => rules.push(Arc::new(Tolerant(ScalarSubqueryToJoin::new()))),
-            "decorrelate_lateral_join" => {
-                rules.push(Arc::new(Tolerant(DecorrelateLateralJoin::new())));
-                rules.push(Arc::new(ApplyTheRest));
-            }
-            // It takes rows that a join repeats for equal, though a volatile function may tell them apart.
-            "eliminate_join" => {}
-            "extract_equijoin_predicate" => rules.push(Arc::new(KeysOfEqualities)),
-            "replace_distinct_aggregate" | "eliminate_duplicated_expr" | "optimize_projections" => {
-                rules.extend([Arc::new(ForgetDependencies), rule]);
-            }
-            "simplify_expressions" => rules.push(Arc::new(Simplify)),
-            "push_down_filter" => rules.push(Arc::new(PlaceFilters)),
-            _ => rules.push(rule),
-        }
-    }
-    rules.push(Arc::new(PlaceApplies));
-    rules
-}
-
-/// DataFusion's rules; before the first, what is cut alike is put together, and what may run beside the data goes there when the exchanges are placed.
-fn physical_rules() -> Vec<PhysicalRule> {
-    let mut rules: Vec<PhysicalRule> = vec![Arc::new(OwnRecursion), Arc::new(KeepCallOrder), Arc::new(Colocate)];
-    for rule in PhysicalOptimizer::new().rules {
-        match rule.name() {
-            // Filters have their places, and no scan of ours takes one over.
-            name if name.starts_with("FilterPushdown") => {}
-            "EnsureRequirements" => rules.extend([
-                Arc::new(ForgetEquivalences) as PhysicalRule,
-                Arc::new(KeepWrittenSorts),
-                rule,
-                Arc::new(SortWhereOrderIsLost),
-            ]),
-            name @ "ProjectionPushdown" if rules.iter().any(|before| before.name() == name) => rules.push(Arc::new(PlaceProjections)),
-            "EnsureCooperative" => rules.extend([
-                // Projections have moved since, and tell other things of their columns.
-                Arc::new(SortWhereOrderIsLost) as PhysicalRule,
-                // Behind this, operators only change their places: orders stay, though less may be known of them.
-                Arc::new(SanityCheckPlan::new()),
-                Arc::new(PushIntoScatter),
-                rule,
-            ]),
-            "SanityCheckPlan" => {}
-            _ => rules.push(rule),
-        }
-    }
-    rules.push(Arc::new(GatherUnions));
-    rules.push(Arc::new(AddCheckpoints));
-    rules
-}
-
 /// Whether an optimised plan means the same at another time: optimising computes functions such as now().
 pub fn is_cacheable(plan: &LogicalPlan) -> bool {
     !plan_has_part(plan, |part| matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility == Volatility::Stable))
+}
+
+/// The rules that run, in order. When an upgrade of DataFusion changes a list, check that each new rule keeps PostgreSQL's semantics before adding it here.
+#[cfg(test)]
+mod tests {
+    use super::Planner;
+
+    #[test]
+    fn analyzer_rules() {
+        let planner = Planner::new().unwrap();
+        let names: Vec<&str> = planner.analyzer.rules.iter().map(|rule| rule.name()).collect();
+        assert_eq!(names, ["resolve_grouping_function"]);
+        assert!(planner.state.analyzer().rules.is_empty());
+    }
+
+    #[test]
+    fn logical_rules() {
+        let planner = Planner::new().unwrap();
+        let names: Vec<&str> = planner.state.optimizer().rules.iter().map(|rule| rule.name()).collect();
+        let expected = [
+            "rewrite_set_comparison",
+            "optimize_unions",
+            "unions_to_filter",
+            "simplify",
+            "forget_dependencies",
+            "replace_distinct_aggregate",
+            "decorrelate_predicate_subquery",
+            "scalar_subquery_to_join",
+            "decorrelate_lateral_join",
+            "apply_the_rest",
+            "keys_of_equalities",
+            "forget_dependencies",
+            "eliminate_duplicated_expr",
+            "eliminate_filter",
+            "eliminate_cross_join",
+            "eliminate_limit",
+            "propagate_empty_relation",
+            "filter_null_join_keys",
+            "eliminate_outer_join",
+            "push_down_limit",
+            "place_filters",
+            "single_distinct_aggregation_to_group_by",
+            "eliminate_group_by_constant",
+            "common_sub_expression_eliminate",
+            "extract_leaf_expressions",
+            "push_down_leaf_projections",
+            "forget_dependencies",
+            "optimize_projections",
+            "place_applies",
+        ];
+        assert_eq!(names, expected);
+    }
+
+    #[test]
+    fn rules_after_parameters_are_bound() {
+        let planner = Planner::new().unwrap();
+        let names: Vec<&str> = planner.simplifier.rules.iter().map(|rule| rule.name()).collect();
+        assert_eq!(names, ["simplify", "eliminate_filter", "eliminate_limit"]);
+    }
+
+    #[test]
+    fn physical_rules() {
+        let planner = Planner::new().unwrap();
+        let names: Vec<&str> = planner.state.physical_optimizers().iter().map(|rule| rule.name()).collect();
+        let expected = [
+            "own_recursion",
+            "keep_call_order",
+            "colocate",
+            "OutputRequirements",
+            "aggregate_statistics",
+            "join_selection",
+            "LimitedDistinctAggregation",
+            "WindowTopN",
+            "forget_equivalences",
+            "keep_written_sorts",
+            "EnsureRequirements",
+            "sort_where_order_is_lost",
+            "CombinePartialFinalAggregate",
+            "OptimizeAggregateOrder",
+            "ProjectionPushdown",
+            "OutputRequirements",
+            "LimitAggregation",
+            "LimitPushPastWindows",
+            "HashJoinBuffering",
+            "LimitPushdown",
+            "TopKRepartition",
+            "place_projections",
+            "PushdownSort",
+            "sort_where_order_is_lost",
+            "SanityCheckPlan",
+            "push_into_scatter",
+            "EnsureCooperative",
+            "gather_unions",
+            "add_checkpoints",
+            "limit_batches",
+        ];
+        assert_eq!(names, expected);
+    }
 }

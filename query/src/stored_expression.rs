@@ -22,7 +22,7 @@ use datafusion::logical_expr::{Expr, Extension, LogicalPlan, ScalarUDF};
 use datafusion_proto::logical_plan::{LogicalExtensionCodec, from_proto, to_proto};
 use datafusion_proto::protobuf::LogicalExprNode;
 use functions::context::SessionSettings;
-use functions::registry;
+use functions::resolve::registry;
 use prost::Message;
 
 use crate::errors::report;

@@ -10,12 +10,12 @@ use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::Accumulator;
+use types::order::compare;
 
 use super::udf::{Plan, packed, row_of, unpacked};
 use crate::error::raise;
-use crate::keys::write_key;
+use crate::operators::keys::write_key;
 use crate::sizes::row_bytes;
-use types::order::compare;
 
 /// Whether a row takes part at all.
 fn counts(plan: &Plan, row: &[Datum]) -> DataFusionResult<bool> {

@@ -5,11 +5,13 @@ use datafusion::arrow::datatypes::{DataType, Float64Type, Int64Type};
 use datafusion::logical_expr::{Expr, cast};
 
 use crate::definition::{Definition, columns};
-use crate::primitive_columns::unary;
-use crate::registry::call_hidden;
+use crate::family::Family;
+use crate::kernels::unary;
 
 const RANK: &str = "rank_of_float(float8) int8";
 const VALUE: &str = "float_of_rank(int8) float8";
+
+static FAMILY: Family = Family::new(definitions);
 
 pub(crate) fn definitions() -> Vec<Definition> {
     vec![
@@ -29,14 +31,14 @@ fn mirrored(bits: i64) -> i64 {
     if bits < 0 { bits ^ i64::MAX } else { bits }
 }
 
-pub(super) fn rank(value: Expr) -> Expr {
-    call_hidden(RANK, vec![Scalar::Float8.into()], Scalar::Int8.into(), vec![cast(value, DataType::Float64)])
+pub(crate) fn rank(value: Expr) -> Expr {
+    FAMILY.call(RANK, vec![Scalar::Float8.into()], Scalar::Int8.into(), vec![cast(value, DataType::Float64)])
 }
 
-pub(super) fn float8_of(rank: Expr) -> Expr {
-    call_hidden(VALUE, vec![Scalar::Int8.into()], Scalar::Float8.into(), vec![rank])
+pub(crate) fn float8_of(rank: Expr) -> Expr {
+    FAMILY.call(VALUE, vec![Scalar::Int8.into()], Scalar::Float8.into(), vec![rank])
 }
 
-pub(super) fn float4_of(rank: Expr) -> Expr {
+pub(crate) fn float4_of(rank: Expr) -> Expr {
     cast(float8_of(rank), DataType::Float32)
 }

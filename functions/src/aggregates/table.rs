@@ -7,8 +7,8 @@ use common::types::SqlType;
 use datafusion::functions_aggregate::min_max::{max_udaf, min_udaf};
 use datafusion::logical_expr::AggregateUDF;
 
-use super::rows::RowState;
-use super::{documents, multiranges, ordered, rows, statistics, totals};
+use super::rows::{self, RowState};
+use super::{json, multiranges, ordered, statistics, totals};
 use crate::definition::{Definition, fail, row};
 
 /// The types of one call, as a state sees them.
@@ -100,7 +100,7 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
         add(&format!("min({ty}) {ty}"), Implementation::Native(min_udaf));
         add(&format!("max({ty}) {ty}"), Implementation::Native(max_udaf));
     }
-    let families = [totals::kinds(), rows::kinds(), statistics::kinds(), ordered::kinds(), documents::kinds(), multiranges::kinds()];
+    let families = [totals::kinds(), rows::kinds(), statistics::kinds(), ordered::kinds(), json::kinds(), multiranges::kinds()];
     for (signature, kind) in families.into_iter().flatten() {
         add(&signature, Implementation::Rows(kind));
     }

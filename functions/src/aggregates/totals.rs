@@ -16,12 +16,8 @@ use types::{decimal, interval};
 
 use super::rows::RowState;
 use super::table::{RowKind, Shape};
+use super::total_accumulators::{TotalAccumulator, TotalGroups};
 use crate::typed_expr::{DECIMAL128_DIGITS, DECIMAL256_DIGITS};
-
-mod groups;
-mod number;
-
-use groups::{TotalAccumulator, TotalGroups};
 
 /// With up to this many digits, 10^10 values fit a sum of 128 bits.
 const NARROW_DIGITS: u8 = 28;
@@ -106,7 +102,7 @@ impl TotalPlan {
 }
 
 /// A sum of whole or decimal numbers as the result's type.
-fn finish_numeric(goal: Goal, sum: &Numeric, count: i64, result: SqlType) -> Result<Datum, ValueError> {
+pub(super) fn finish_numeric(goal: Goal, sum: &Numeric, count: i64, result: SqlType) -> Result<Datum, ValueError> {
     if goal == Goal::Average {
         return Ok(Datum::Numeric(decimal::div(sum, &Numeric::from(count))?));
     }
@@ -118,7 +114,7 @@ fn finish_numeric(goal: Goal, sum: &Numeric, count: i64, result: SqlType) -> Res
     Ok(Datum::Numeric(sum.clone()))
 }
 
-fn finish_float(goal: Goal, sum: f64, count: i64, result: SqlType) -> Datum {
+pub(super) fn finish_float(goal: Goal, sum: f64, count: i64, result: SqlType) -> Datum {
     let value = if goal == Goal::Average { sum / count as f64 } else { sum };
     if result.scalar == Scalar::Float4 { Datum::Float4(value as f32) } else { Datum::Float8(value) }
 }
@@ -167,7 +163,7 @@ impl TotalState {
         self.count += count;
         self.sum = Some(match (self.sum.take(), next) {
             (Some(Sum::Numeric(a)), Sum::Numeric(b)) => Sum::Numeric(decimal::add(&a, &b)?),
-            (Some(Sum::Float(a)), Sum::Float(b)) => Sum::Float(crate::operators_arithmetic::checked(a + b, a, b)?),
+            (Some(Sum::Float(a)), Sum::Float(b)) => Sum::Float(crate::operators::arithmetic::checked(a + b, a, b)?),
             (Some(Sum::Interval(a)), Sum::Interval(b)) => Sum::Interval(interval::add(a, b)?),
             (_, next) => next,
         });

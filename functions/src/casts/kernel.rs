@@ -10,7 +10,6 @@ use common::types::{Scalar, SqlType};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryBuilder, Float64Array, PrimitiveArray, StringBuilder};
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, Date32Type, Decimal128Type, TimestampMicrosecondType};
-use datafusion::common::ScalarValue;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
 use types::error::ValueError;
@@ -18,9 +17,12 @@ use types::{datetime, decimal, text_output};
 
 use super::paths;
 use super::values::{CastEnvironment, cast_value};
-
 use crate::definition::{Call, Definition, columns};
 use crate::error::{internal, raise, raise_row};
+use crate::family::Family;
+use crate::kernels::on_array;
+
+pub(crate) static FAMILY: Family = Family::new(definitions);
 
 /// The casts as functions of this crate's own expressions.
 pub(crate) fn definitions() -> Vec<Definition> {
@@ -31,20 +33,6 @@ pub(crate) fn definitions() -> Vec<Definition> {
         columns("assign_by_settings(any) any", |call, args| run(call, args, false)).stable().hidden(),
         columns("numeric_bytes(numeric) numeric", numeric_bytes).hidden(),
     ]
-}
-
-/// Applies a kernel over arrays to a single argument, constant or not.
-pub(crate) fn on_array(
-    arg: &ColumnarValue,
-    kernel: impl FnOnce(&ArrayRef) -> DataFusionResult<ArrayRef>,
-) -> DataFusionResult<ColumnarValue> {
-    match arg {
-        ColumnarValue::Array(array) => kernel(array).map(ColumnarValue::Array),
-        ColumnarValue::Scalar(scalar) => {
-            let result = kernel(&scalar.to_array()?)?;
-            Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&result, 0)?))
-        }
-    }
 }
 
 fn first(args: &ScalarFunctionArgs) -> DataFusionResult<&ColumnarValue> {

@@ -1,5 +1,6 @@
 //! Casts of single values.
 
+use common::composites::RowDefinition;
 use common::datum::Datum;
 use common::numeric::Numeric;
 use common::sqlstate::SqlState;
@@ -7,10 +8,11 @@ use common::types::{Scalar, SqlType};
 use types::error::ValueError;
 use types::format_settings::FormatSettings;
 use types::json_parse::{self, Json};
-use types::{bits, datetime, decimal, text_input, text_output, typmod};
+use types::{bits, datetime, decimal, record_text, text_input, text_output, typmod};
 
 use super::paths;
 use crate::definition::fail;
+use crate::error::Result;
 
 /// What a cast reads besides the value.
 pub(crate) struct CastEnvironment<'a> {
@@ -79,7 +81,7 @@ fn convert(value: &Datum, from: SqlType, to: SqlType, env: &CastEnvironment<'_>)
         (Datum::Bytea(address), Scalar::Macaddr8, Scalar::Macaddr) => Ok(Datum::Bytea(types::macaddr8::to_macaddr(address)?.into())),
         (Datum::Bytea(figure), Scalar::Geometry(from), Scalar::Geometry(to)) => crate::library::geometry::cast(figure, from, to),
         (Datum::Bytea(number), Scalar::Xid8, Scalar::Xid) => Ok(Datum::Oid(types::transaction_ids::long_from_bytes(number) as u32)),
-        (Datum::Bytea(row), _, Scalar::Row(of)) if from.scalar.is_row() => crate::library::records::cast_record(row, of.definition(), env),
+        (Datum::Bytea(row), _, Scalar::Row(of)) if from.scalar.is_row() => cast_record(row, of.definition(), env),
         _ => fail(SqlState::CANNOT_COERCE, format!("cannot cast type {from} to {to}")),
     }
 }
@@ -211,4 +213,20 @@ fn jsonb_to(text: &str, to: SqlType, env: &CastEnvironment<'_>) -> Result<Datum,
         Json::Object(_) => wrong("object"),
         Json::Number(_) => wrong("numeric"),
     }
+}
+
+/// A row that is there already as one of a type with a name.
+pub(crate) fn cast_record(bytes: &[u8], to: &RowDefinition, env: &CastEnvironment<'_>) -> Result<Datum, ValueError> {
+    let columns = record_text::columns(bytes)?;
+    let refused = |detail: String| {
+        let message = format!("cannot cast type record to {}", to.display_name);
+        Err(ValueError::Other { sqlstate: SqlState::CANNOT_COERCE, message, detail: Some(detail), hint: None })
+    };
+    let wanted = to.visible().count();
+    if columns.len() != wanted {
+        return refused(format!("Input has too {} columns.", if columns.len() < wanted { "few" } else { "many" }));
+    }
+    let cast = columns.into_iter().zip(to.visible()).map(|((from, value), (_, attribute))| cast_value(&value, from, attribute.ty, env));
+    let values = cast.collect::<Result<Vec<_>, _>>()?;
+    record_text::of_values(to, values)
 }

@@ -7,7 +7,6 @@ use common::types::{Scalar, SqlType};
 use types::error::ValueError;
 use types::{bits, interval_text, typmod};
 
-use crate::casts::coerce;
 use crate::context::CastContext;
 use crate::definition::{Args, Build, Definition, build, fail, row};
 use crate::error::Result;
@@ -75,7 +74,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
 }
 
 fn cast(call: &Build<'_>, mut args: Vec<TypedExpr>) -> Result<TypedExpr> {
-    coerce(call.cx, args.remove(0), call.result, CastContext::Explicit)
+    call.resolver.coerce(args.remove(0), call.result, CastContext::Explicit)
 }
 
 /// Lengths that are none count as one bit.

@@ -1,4 +1,4 @@
-//! Mathematics over integers, numerics and doubles; the operators of arithmetic are in [`crate::operators_arithmetic`].
+//! Mathematics over integers, numerics and doubles; the operators of arithmetic are in [`crate::operators::arithmetic`].
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
 use types::error::ValueError;
 use types::{decimal, float_functions as float};
 
-use crate::casts::kernel::on_array;
-use crate::decimals::two;
 use crate::definition::{Args, ColumnFn, Definition, columns, fail, row};
 use crate::error::{Result, internal, raise};
+use crate::kernels::on_array;
+use crate::operators::decimals::two;
 use crate::set_returning::{series, zero_step};
 
 type Value = Result<Datum, ValueError>;

@@ -3,12 +3,9 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use crate::casts;
-use crate::conditional;
 use crate::context::CastContext;
 use crate::definition::{Build, Definition, build};
 use crate::error::{FunctionError, Result};
-use crate::resolve::{binary_operator, unary_operator};
 use crate::typed_expr::TypedExpr;
 
 /// The operators by their functions' names, with the signatures' types.
@@ -29,18 +26,17 @@ pub(crate) fn definitions() -> Vec<Definition> {
 /// The sum so far with one more value, either of which may be missing.
 fn next_sum(build: &Build<'_>, args: Vec<TypedExpr>) -> Result<TypedExpr> {
     let [sum, value] = <[TypedExpr; 2]>::try_from(args).map_err(|_| FunctionError::UndefinedFunction(build.name.to_owned()))?;
-    let value = casts::coerce(build.cx, value, sum.ty, CastContext::Implicit)?;
-    let both = binary_operator(build.cx, "+", sum.clone(), value.clone())?;
-    conditional::special(build.cx, "coalesce", &[both, sum, value])
-        .unwrap_or_else(|| Err(FunctionError::UndefinedFunction("coalesce".into())))
+    let value = build.resolver.coerce(value, sum.ty, CastContext::Implicit)?;
+    let both = build.resolver.binary_operator("+", sum.clone(), value.clone())?;
+    build.resolver.call("coalesce", vec![both, sum, value])
 }
 
 fn by_operator(build: &Build<'_>, mut args: Vec<TypedExpr>) -> Result<TypedExpr> {
     let undefined = || FunctionError::UndefinedFunction(build.name.to_owned());
     let [symbol, ..] = OPERATORS.get(build.name).ok_or_else(undefined)?;
     match (args.pop(), args.pop()) {
-        (Some(right), Some(left)) => binary_operator(build.cx, symbol, left, right),
-        (Some(operand), None) => unary_operator(build.cx, symbol, operand),
+        (Some(right), Some(left)) => build.resolver.binary_operator(symbol, left, right),
+        (Some(operand), None) => build.resolver.unary_operator(symbol, operand),
         _ => Err(undefined()),
     }
 }

@@ -19,10 +19,9 @@ use datafusion::logical_expr::{
 use datafusion::physical_expr::PhysicalExpr;
 use types::error::ValueError;
 
+use super::frames::{Shape, SoughtFrame};
 use crate::error::{internal, raise};
 use crate::literals::literal;
-
-use super::frames::{Shape, SoughtFrame};
 
 /// How the function's name begins.
 const PREFIX: &str = "excluding_";
@@ -76,7 +75,7 @@ impl Exclusion {
 }
 
 /// An aggregate over what the frame leaves. The condition of FILTER becomes the last argument.
-pub(super) fn aggregate(
+pub(crate) fn aggregate(
     exclusion: Exclusion,
     frame: Option<&SoughtFrame>,
     function: Arc<AggregateUDF>,
@@ -90,7 +89,7 @@ pub(super) fn aggregate(
 }
 
 /// `first_value`, `last_value` or `nth_value` over what the frame leaves; `nth_value` has the number as its second argument.
-pub(super) fn value(
+pub(crate) fn value(
     exclusion: Exclusion,
     frame: Option<&SoughtFrame>,
     name: &str,
@@ -109,7 +108,7 @@ fn definition(function: Excluding) -> WindowFunctionDefinition {
 }
 
 /// The function of a name that [`Excluding`] made.
-pub(super) fn by_name(name: &str) -> Option<Arc<WindowUDF>> {
+pub(crate) fn by_name(name: &str) -> Option<Arc<WindowUDF>> {
     let (exclusion, rest) = name.strip_prefix(PREFIX)?.split_once(':')?;
     let (frame, inner) = rest.split_once(':')?;
     let frame = if frame == GIVEN { None } else { Some(Shape::by_word(frame)?) };

@@ -23,8 +23,8 @@ use types::{datetime, decimal, interval};
 use crate::aggregates::SortKey;
 use crate::definition::{Args, Definition, fail, row};
 use crate::error::{FunctionError, Result, internal};
-use crate::keys::write_key;
-use crate::registry::call_hidden;
+use crate::family::Family;
+use crate::operators::keys::write_key;
 use crate::typed_expr::TypedExpr;
 
 /// What a frame counts.
@@ -47,8 +47,8 @@ pub enum FrameEnd {
 /// A frame to look for: its shape, and the expressions that tell where it begins and ends.
 #[derive(Clone, Debug)]
 pub struct SoughtFrame {
-    pub(super) shape: Shape,
-    pub(super) columns: Vec<Expr>,
+    pub(crate) shape: Shape,
+    pub(crate) columns: Vec<Expr>,
 }
 
 impl SoughtFrame {
@@ -66,7 +66,7 @@ impl SoughtFrame {
         };
         if let Some(value) = &value {
             let types = vec![value.ty.without_typmod()];
-            columns.push(call_hidden("frame_place(any) bytea", types, Scalar::Bytea.into(), vec![value.expr.clone()]));
+            columns.push(FAMILY.call("frame_place(any) bytea", types, Scalar::Bytea.into(), vec![value.expr.clone()]));
         }
         for (side, is_end) in [(start, false), (end, true)] {
             let (offset, precedes) = match side {
@@ -79,13 +79,13 @@ impl SoughtFrame {
             columns.push(match &value {
                 None => {
                     let types = vec![Scalar::Int8.into(), flag];
-                    call_hidden("frame_offset(int8,bool) int8", types, Scalar::Int8.into(), vec![offset.expr, lit(is_end)])
+                    FAMILY.call("frame_offset(int8,bool) int8", types, Scalar::Int8.into(), vec![offset.expr, lit(is_end)])
                 }
                 Some(value) => {
                     let types = vec![value.ty.without_typmod(), offset.ty.without_typmod(), flag, flag, flag];
                     let flags = [lit(precedes != is_descending), lit(is_end != is_descending), lit(is_end)];
                     let args = [value.expr.clone(), offset.expr].into_iter().chain(flags).collect();
-                    call_hidden("frame_limit(any,any,bool,bool,bool) bytea", types, Scalar::Bytea.into(), args)
+                    FAMILY.call("frame_limit(any,any,bool,bool,bool) bytea", types, Scalar::Bytea.into(), args)
                 }
             });
         }
@@ -129,7 +129,7 @@ impl Side {
 
 /// A frame without its offsets.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Shape {
+pub(crate) struct Shape {
     units: FrameUnits,
     start: Side,
     end: Side,
@@ -140,14 +140,14 @@ impl Shape {
     const UNITS: [(FrameUnits, char); 3] = [(FrameUnits::Rows, 'r'), (FrameUnits::Range, 'v'), (FrameUnits::Groups, 'g')];
 
     /// How names in plans spell it.
-    pub(super) fn word(self) -> String {
+    pub(crate) fn word(self) -> String {
         let units = Self::UNITS.into_iter().find(|(units, _)| *units == self.units).map_or('r', |(_, letter)| letter);
         let order = if self.is_descending { 'd' } else { 'a' };
         [units, self.start.letter(), self.end.letter(), order].into_iter().collect()
     }
 
     /// Reads what [`Self::word`] wrote.
-    pub(super) fn by_word(word: &str) -> Option<Self> {
+    pub(crate) fn by_word(word: &str) -> Option<Self> {
         let mut letters = word.chars();
         let letter = letters.next()?;
         let units = Self::UNITS.into_iter().find(|(_, own)| *own == letter)?.0;
@@ -156,13 +156,13 @@ impl Shape {
     }
 
     /// How many columns tell the frame.
-    pub(super) fn columns(self) -> usize {
+    pub(crate) fn columns(self) -> usize {
         usize::from(self.units == FrameUnits::Range) + usize::from(self.start.has_offset()) + usize::from(self.end.has_offset())
     }
 
     /// The frame of a row. `peers` are the groups of rows that the order does not tell apart, `group` is the row's; `last` is the frame of the row
     /// before.
-    pub(super) fn frame(
+    pub(crate) fn frame(
         self,
         columns: &[ArrayRef],
         row: usize,
@@ -236,6 +236,8 @@ impl Shape {
 /// A place below all others, and the first byte of those of values.
 const BELOW: u8 = 0;
 const AMONG: u8 = 1;
+
+static FAMILY: Family = Family::new(definitions);
 
 pub(crate) fn definitions() -> Vec<Definition> {
     vec![

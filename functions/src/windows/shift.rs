@@ -35,7 +35,7 @@ struct Shift {
 }
 
 /// The function of a name in SQL or in plans.
-pub(super) fn by_name(name: &str) -> Option<Arc<WindowUDF>> {
+pub(crate) fn by_name(name: &str) -> Option<Arc<WindowUDF>> {
     let plain = name.strip_prefix("pg_").unwrap_or(name);
     let direction = match plain {
         "lag" => Direction::Lag,

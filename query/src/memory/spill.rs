@@ -16,8 +16,8 @@ use futures::StreamExt;
 use rpc::worker_api::BatchStream;
 
 use super::Reservation;
-use crate::batch_sizes::compacted;
 use crate::errors::{io_report, report};
+use crate::memory::batch_sizes::compacted;
 
 /// Appended bytes are written when there are this many.
 const WRITE_BYTES: usize = 128 << 10;

@@ -1,0 +1,9 @@
+//! Functions that read the catalog, the session or the transaction, or act on them.
+
+pub(crate) mod catalog_information;
+pub(crate) mod catalog_records;
+pub(super) mod locking;
+pub(super) mod lsn;
+pub(super) mod notifications;
+pub(crate) mod session_information;
+pub(super) mod transaction_ids;

@@ -1,0 +1,188 @@
+//! Functions of the catalog that answer rows of several columns, as `pg_sequence_parameters` does.
+
+use common::columns::{array_from, cell};
+use common::datum::Datum;
+use common::types::{Scalar, SqlType};
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::error::Result as DataFusionResult;
+use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
+
+use crate::context::catalog_of;
+use crate::definition::{ArrowTypeFn, Call, Definition, columns_typed, from_report};
+use crate::error::{internal, raise, raise_row};
+use crate::library::container::record_sets::{answer, defined_key, fields_of, list_of, lists};
+
+/// Such a function.
+pub(crate) struct CatalogRecord {
+    name: &'static str,
+    pub(crate) arguments: &'static [Given],
+    pub(crate) columns: &'static [(&'static str, Given)],
+    /// It answers any number of rows, and none for NULL.
+    is_set: bool,
+}
+
+/// The type of an argument or a column.
+#[derive(Clone, Copy)]
+pub(crate) enum Given {
+    One(Scalar),
+    Array(Scalar),
+}
+
+impl Given {
+    pub(crate) fn ty(self) -> SqlType {
+        match self {
+            Self::One(ty) => ty.into(),
+            Self::Array(element) => SqlType::array_of(element.into()),
+        }
+    }
+}
+
+const COMMIT: &[(&str, Given)] =
+    &[("xid", Given::One(Scalar::Xid)), ("timestamp", Given::One(Scalar::Timestamptz)), ("roident", Given::One(Scalar::Oid))];
+const OBJECT: &[Given] = &[Given::One(Scalar::Oid), Given::One(Scalar::Oid), Given::One(Scalar::Int4)];
+const NAMES: &[Given] = &[Given::One(Scalar::Text), Given::Array(Scalar::Text), Given::Array(Scalar::Text)];
+
+const RECORDS: [CatalogRecord; 9] = [
+    CatalogRecord { name: "pg_last_committed_xact", arguments: &[], columns: COMMIT, is_set: false },
+    CatalogRecord {
+        name: "pg_xact_commit_timestamp_origin",
+        arguments: &[Given::One(Scalar::Xid)],
+        columns: COMMIT.split_at(1).1,
+        is_set: false,
+    },
+    CatalogRecord {
+        name: "pg_get_catalog_foreign_keys",
+        arguments: &[],
+        columns: &[
+            ("fktable", Given::One(Scalar::Regclass)),
+            ("fkcols", Given::Array(Scalar::Text)),
+            ("pktable", Given::One(Scalar::Regclass)),
+            ("pkcols", Given::Array(Scalar::Text)),
+            ("is_array", Given::One(Scalar::Bool)),
+            ("is_opt", Given::One(Scalar::Bool)),
+        ],
+        is_set: true,
+    },
+    CatalogRecord {
+        name: "pg_identify_object_as_address",
+        arguments: OBJECT,
+        columns: &[
+            ("type", Given::One(Scalar::Text)),
+            ("object_names", Given::Array(Scalar::Text)),
+            ("object_args", Given::Array(Scalar::Text)),
+        ],
+        is_set: false,
+    },
+    CatalogRecord {
+        name: "pg_sequence_parameters",
+        arguments: &[Given::One(Scalar::Oid)],
+        columns: &[
+            ("start_value", Given::One(Scalar::Int8)),
+            ("minimum_value", Given::One(Scalar::Int8)),
+            ("maximum_value", Given::One(Scalar::Int8)),
+            ("increment", Given::One(Scalar::Int8)),
+            ("cycle_option", Given::One(Scalar::Bool)),
+            ("cache_size", Given::One(Scalar::Int8)),
+            ("data_type", Given::One(Scalar::Oid)),
+        ],
+        is_set: false,
+    },
+    CatalogRecord {
+        name: "pg_identify_object",
+        arguments: OBJECT,
+        columns: &[
+            ("type", Given::One(Scalar::Text)),
+            ("schema", Given::One(Scalar::Text)),
+            ("name", Given::One(Scalar::Text)),
+            ("identity", Given::One(Scalar::Text)),
+        ],
+        is_set: false,
+    },
+    CatalogRecord {
+        name: "pg_get_object_address",
+        arguments: NAMES,
+        columns: &[("classid", Given::One(Scalar::Oid)), ("objid", Given::One(Scalar::Oid)), ("objsubid", Given::One(Scalar::Int4))],
+        is_set: false,
+    },
+    CatalogRecord {
+        name: "pg_get_keywords",
+        arguments: &[],
+        columns: &[
+            ("word", Given::One(Scalar::Text)),
+            ("catcode", Given::One(Scalar::Char)),
+            ("barelabel", Given::One(Scalar::Bool)),
+            ("catdesc", Given::One(Scalar::Text)),
+            ("baredesc", Given::One(Scalar::Text)),
+        ],
+        is_set: false,
+    },
+    CatalogRecord {
+        name: "pg_partition_tree",
+        arguments: &[Given::One(Scalar::Regclass)],
+        columns: &[
+            ("relid", Given::One(Scalar::Regclass)),
+            ("parentrelid", Given::One(Scalar::Regclass)),
+            ("isleaf", Given::One(Scalar::Bool)),
+            ("level", Given::One(Scalar::Int4)),
+        ],
+        is_set: true,
+    },
+];
+
+/// The Arrow types of their rows.
+const ROWS: [ArrowTypeFn; RECORDS.len()] =
+    [rows_of::<0>, rows_of::<1>, rows_of::<2>, rows_of::<3>, rows_of::<4>, rows_of::<5>, rows_of::<6>, rows_of::<7>, rows_of::<8>];
+
+fn rows_of<const AT: usize>(_: &[DataType]) -> DataType {
+    list_of(&fields_of(&arrow_types(RECORDS[AT].columns)))
+}
+
+pub(crate) fn named(name: &str) -> Option<&'static CatalogRecord> {
+    static ALL: [CatalogRecord; RECORDS.len()] = RECORDS;
+    ALL.iter().find(|record| record.name == name)
+}
+
+fn arrow_types(columns: &[(&str, Given)]) -> Vec<DataType> {
+    columns.iter().map(|(_, ty)| ty.ty().arrow()).collect()
+}
+
+pub(crate) fn definitions() -> Vec<Definition> {
+    let all = RECORDS.iter().zip(ROWS);
+    all.map(|(record, rows)| columns_typed(&defined_key(record.name), ask, rows).nullable().stable().hidden()).collect()
+}
+
+/// Whether the function is one of these.
+pub(crate) fn is_record(name: &str) -> bool {
+    named(name).is_some()
+}
+
+/// Asks the catalog for the rows of each call, one behind the other in an array; a NULL among the arguments has a row of NULLs.
+fn ask(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
+    let name = call.name.trim_start_matches("records_of_");
+    let record = named(name).ok_or_else(|| internal("a record of the catalog has columns"))?;
+    let is_constant = args.args.iter().all(|argument| matches!(argument, ColumnarValue::Scalar(_)));
+    let count = if is_constant { 1 } else { args.number_rows };
+    let given = args.args.iter().map(|argument| argument.to_array(count)).collect::<DataFusionResult<Vec<ArrayRef>>>()?;
+    let catalog = catalog_of(call.config).ok_or_else(|| internal("the catalog is asked where it is"))?;
+    let mut values: Vec<Vec<Datum>> = vec![Vec::new(); record.columns.len()];
+    let mut lengths = Vec::with_capacity(count);
+    for row in 0..count {
+        let arguments = given.iter().zip(record.arguments).map(|(array, ty)| cell(array, row, ty.ty()).map_err(raise_row));
+        let arguments = arguments.collect::<DataFusionResult<Vec<Datum>>>()?;
+        let answer = match arguments.iter().any(Datum::is_null) {
+            true => Datum::Null,
+            false => catalog.call(name, &arguments).map_err(|report| raise(from_report(report)))?,
+        };
+        let before = values[0].len();
+        match &answer {
+            Datum::Array(found) => found.iter().enumerate().for_each(|(at, value)| values[at % record.columns.len()].push(value.clone())),
+            _ if record.is_set => {}
+            _ => values.iter_mut().for_each(|column| column.push(Datum::Null)),
+        }
+        lengths.push(values[0].len() - before);
+    }
+    let arrays = record.columns.iter().zip(&values).map(|((_, ty), column)| array_from(ty.ty(), column).map_err(raise_row));
+    let arrays = arrays.collect::<DataFusionResult<Vec<ArrayRef>>>()?;
+    answer(lists(fields_of(&arrow_types(record.columns)), arrays, lengths, None)?, is_constant)
+}

@@ -1,0 +1,322 @@
+//! Which definition a call means: PostgreSQL's rules for functions and operators.
+//!
+//! An exact match wins. Else the candidates that the arguments cast to implicitly are narrowed down, by the number of exact matches, then
+//! of preferred types; open arguments then count for strings, or for the type category that all candidates agree on, or for the type of
+//! the arguments that are decided.
+
+use common::types::{Scalar, SqlType};
+
+use crate::casts::paths;
+use crate::collation;
+use crate::context::{CastContext, ExprContext};
+use crate::definition::{ArgType, Body, Build, Definition};
+use crate::error::Result;
+use crate::lifted::LiftedFunction;
+use crate::resolve::coercion::{coerce, leave_open};
+use crate::resolve::polymorphic_types::Polymorphs;
+use crate::typed_expr::TypedExpr;
+use crate::user_casts::UserCasts;
+
+/// A definition with its signature spread over the actual arguments.
+#[derive(Clone, Debug)]
+pub(crate) struct Candidate {
+    pub(crate) definition: &'static Definition,
+    args: Vec<ArgType>,
+    /// The last argument is an array whose elements are the definition's last arguments.
+    spreads: bool,
+}
+
+impl Candidate {
+    /// A definition that is called with arguments of these types.
+    pub(crate) fn of(definition: &'static Definition, args: Vec<ArgType>) -> Self {
+        Self { definition, args, spreads: false }
+    }
+
+    /// Whether the last argument may be an array of anything.
+    pub(crate) fn takes_any_array(&self) -> bool {
+        self.spreads && self.args.last() == Some(&ArgType::Any)
+    }
+}
+
+/// What selection answers.
+pub(crate) enum Selection {
+    Found(Candidate),
+    Nothing,
+    Ambiguous,
+}
+
+/// Selects among the definitions of one name; `made` are the casts that users made.
+pub(crate) fn select(made: &UserCasts, definitions: &'static [&'static Definition], inputs: &[SqlType]) -> Selection {
+    select_among(made, definitions, Vec::new(), inputs)
+}
+
+/// The same with further candidates, which those with the same arguments hide.
+pub(crate) fn select_among(
+    made: &UserCasts,
+    definitions: &'static [&'static Definition],
+    others: Vec<Candidate>,
+    inputs: &[SqlType],
+) -> Selection {
+    let inputs: Vec<SqlType> = inputs.iter().map(|ty| ty.without_typmod()).collect();
+    let (variadic, mut spread): (Vec<Candidate>, Vec<Candidate>) =
+        definitions.iter().filter_map(|d| spread(d, inputs.len())).partition(|c| c.definition.variadic);
+    for other in variadic.into_iter().chain(others) {
+        if !spread.iter().any(|known| known.args == other.args) {
+            spread.push(other);
+        }
+    }
+    if let Some(exact) = spread.iter().find(|c| c.args.iter().zip(&inputs).all(|(a, i)| *a == ArgType::Exact(*i))) {
+        return Selection::Found(exact.clone());
+    }
+    let fitting: Vec<Candidate> = spread.into_iter().filter(|c| fits(made, &c.args, &inputs)).collect();
+    choose(made, fitting, &inputs)
+}
+
+/// Whether a definition takes just these types.
+pub(crate) fn is_exact(definitions: &[&'static Definition], inputs: &[SqlType]) -> bool {
+    let exact = |d: &&'static Definition| {
+        let takes = |(arg, input): (&ArgType, &SqlType)| *arg == ArgType::Exact(input.without_typmod());
+        d.args.len() == inputs.len() && d.args.iter().zip(inputs).all(takes)
+    };
+    definitions.iter().any(exact)
+}
+
+/// Whether one of them takes values of these types, and just these; `None`: none does.
+pub(crate) fn takes(made: &UserCasts, definitions: &'static [&'static Definition], types: &[SqlType]) -> Option<bool> {
+    match select(made, definitions, types) {
+        Selection::Found(_) => Some(is_exact(definitions, types)),
+        Selection::Ambiguous => Some(false),
+        Selection::Nothing => None,
+    }
+}
+
+/// As [`select`], for a call whose last argument is an array with the keyword VARIADIC.
+pub(crate) fn select_variadic(made: &UserCasts, definitions: &'static [&'static Definition], inputs: &[SqlType]) -> Selection {
+    let inputs: Vec<SqlType> = inputs.iter().map(|ty| ty.without_typmod()).collect();
+    let spread = |definition: &&'static Definition| {
+        let mut args = definition.args.clone();
+        if let Some(last @ ArgType::Exact(_)) = args.last_mut() {
+            let ArgType::Exact(element) = *last else { return None };
+            *last = ArgType::Exact(SqlType::array_of(element));
+        }
+        let takes = definition.variadic && args.len() == inputs.len() && fits(made, &args, &inputs);
+        takes.then_some(Candidate { definition, args, spreads: true })
+    };
+    choose(made, definitions.iter().filter_map(spread).collect(), &inputs)
+}
+
+/// As [`select`], for an operator: an open operand is first taken to be of the other's type.
+pub(crate) fn select_operator(made: &UserCasts, definitions: &'static [&'static Definition], inputs: &[SqlType]) -> Selection {
+    select_operator_among(made, definitions, Vec::new(), inputs)
+}
+
+/// The same with further candidates, which those with the same operands hide.
+pub(crate) fn select_operator_among(
+    made: &UserCasts,
+    definitions: &'static [&'static Definition],
+    others: Vec<Candidate>,
+    inputs: &[SqlType],
+) -> Selection {
+    let open = |ty: &SqlType| is_open(*ty);
+    if let [left, right] = inputs
+        && open(left) != open(right)
+    {
+        let known = if open(left) { *right } else { *left }.without_typmod();
+        let is_exact = |args: &[ArgType]| args.len() == 2 && args.iter().all(|a| *a == ArgType::Exact(known));
+        if let Some(definition) = definitions.iter().find(|d| is_exact(&d.args)) {
+            return Selection::Found(Candidate::of(definition, definition.args.clone()));
+        }
+        if let Some(other) = others.iter().find(|other| is_exact(&other.args)) {
+            return Selection::Found(other.clone());
+        }
+    }
+    select_among(made, definitions, others, inputs)
+}
+
+pub(crate) fn is_open(ty: SqlType) -> bool {
+    ty.scalar == Scalar::Unknown && !ty.is_array
+}
+
+/// The signature for that many arguments, if it takes as many.
+fn spread(definition: &'static Definition, count: usize) -> Option<Candidate> {
+    let mut args = definition.args.clone();
+    if definition.variadic {
+        let last = *args.last()?;
+        if count < args.len() {
+            return None;
+        }
+        args.resize(count, last);
+    }
+    (args.len() == count).then_some(Candidate { definition, args, spreads: false })
+}
+
+fn fits(made: &UserCasts, args: &[ArgType], inputs: &[SqlType]) -> bool {
+    args.iter().zip(inputs).all(|(arg, input)| match arg {
+        ArgType::Exact(ty) => casts_implicitly(*input, *ty) || made.is_implicit(*input, *ty),
+        ArgType::AnyArray | ArgType::AnyCompatibleArray => input.is_array || is_open(*input),
+        ArgType::AnyEnum => {
+            matches!(input.scalar, Scalar::Enum(_)) && !input.is_array || is_open(*input) && inputs.iter().any(|i| !is_open(*i))
+        }
+        ArgType::AnyNonArray | ArgType::AnyCompatibleNonArray => !input.is_array,
+        ArgType::AnyRange | ArgType::AnyCompatibleRange => is_open(*input) || !input.is_array && matches!(input.scalar, Scalar::Range(_)),
+        ArgType::AnyMultirange | ArgType::AnyCompatibleMultirange => {
+            is_open(*input) || !input.is_array && matches!(input.scalar, Scalar::Multirange(_))
+        }
+        ArgType::AnyElement | ArgType::AnyCompatible | ArgType::Any => true,
+    }) && Polymorphs::of(args, inputs).is_some()
+}
+
+/// Whether the cast needs not be written.
+pub fn casts_implicitly(from: SqlType, to: SqlType) -> bool {
+    is_open(from) || paths::find(from, to).is_some_and(|(context, _)| context == CastContext::Implicit)
+}
+
+fn choose(made: &UserCasts, mut candidates: Vec<Candidate>, inputs: &[SqlType]) -> Selection {
+    match candidates.len() {
+        0 => return Selection::Nothing,
+        1 => return Selection::Found(candidates.remove(0)),
+        _ => {}
+    }
+    let exact = |c: &Candidate| score(c, inputs, |arg, input| arg == ArgType::Exact(input));
+    keep_best(&mut candidates, exact);
+    if candidates.len() > 1 {
+        let preferred = |c: &Candidate| {
+            score(c, inputs, |arg, input| {
+                arg == ArgType::Exact(input) || category(arg) == category(ArgType::Exact(input)) && is_preferred(arg)
+            })
+        };
+        keep_best(&mut candidates, preferred);
+    }
+    let opens: Vec<usize> = (0..inputs.len()).filter(|i| is_open(inputs[*i])).collect();
+    if candidates.len() > 1 && !opens.is_empty() {
+        keep_by_category(&mut candidates, &opens);
+    }
+    if candidates.len() > 1 && !opens.is_empty() && opens.len() < inputs.len() {
+        keep_by_known_type(made, &mut candidates, inputs);
+    }
+    if candidates.len() == 1 { Selection::Found(candidates.remove(0)) } else { Selection::Ambiguous }
+}
+
+fn score(candidate: &Candidate, inputs: &[SqlType], counts: impl Fn(ArgType, SqlType) -> bool) -> usize {
+    candidate.args.iter().zip(inputs).filter(|(arg, input)| !is_open(**input) && counts(**arg, **input)).count()
+}
+
+fn keep_best(candidates: &mut Vec<Candidate>, score: impl Fn(&Candidate) -> usize) {
+    let best = candidates.iter().map(&score).max().unwrap_or(0);
+    candidates.retain(|c| score(c) == best);
+}
+
+fn category(arg: ArgType) -> char {
+    match arg {
+        ArgType::Exact(ty) if ty.is_array => 'A',
+        ArgType::Exact(ty) => ty.scalar.category(),
+        _ => 'P',
+    }
+}
+
+fn is_preferred(arg: ArgType) -> bool {
+    matches!(arg, ArgType::Exact(ty) if !ty.is_array && ty.scalar.is_preferred())
+}
+
+/// Open arguments are strings if any candidate takes a string there, else of the category on which all agree.
+fn keep_by_category(candidates: &mut Vec<Candidate>, opens: &[usize]) {
+    let mut slots = Vec::with_capacity(opens.len());
+    for &at in opens {
+        let first = category(candidates[0].args[at]);
+        let string = candidates.iter().any(|c| category(c.args[at]) == 'S');
+        if !string && candidates.iter().any(|c| category(c.args[at]) != first) {
+            return;
+        }
+        let wanted = if string { 'S' } else { first };
+        let preferred = candidates.iter().any(|c| category(c.args[at]) == wanted && is_preferred(c.args[at]));
+        slots.push((at, wanted, preferred));
+    }
+    let keeps = |c: &Candidate| {
+        slots.iter().all(|(at, wanted, preferred)| category(c.args[*at]) == *wanted && (!preferred || is_preferred(c.args[*at])))
+    };
+    if candidates.iter().any(keeps) {
+        candidates.retain(keeps);
+    }
+}
+
+/// If all decided arguments have one type, the open ones are taken to have it too.
+fn keep_by_known_type(made: &UserCasts, candidates: &mut Vec<Candidate>, inputs: &[SqlType]) {
+    let mut known = inputs.iter().copied().filter(|ty| !is_open(*ty));
+    let Some(first) = known.next() else { return };
+    if known.any(|ty| ty != first) {
+        return;
+    }
+    let all = vec![first; inputs.len()];
+    let mut fitting = candidates.iter().filter(|c| fits(made, &c.args, &all));
+    if let (Some(only), None) = (fitting.next(), fitting.next()) {
+        *candidates = vec![only.clone()];
+    }
+}
+
+/// What a call makes of its arguments' types.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Signature {
+    /// What the arguments are cast to; `None` for one that is taken as it is.
+    pub args: Vec<Option<SqlType>>,
+    pub result: SqlType,
+}
+
+impl Signature {
+    /// That of a candidate that is called with arguments of these types.
+    pub(crate) fn of(candidate: &Candidate, inputs: &[SqlType]) -> Result<Self> {
+        let polymorphs = Polymorphs::of(&candidate.args, inputs).unwrap_or_default();
+        let polymorphic = |arg: ArgType| polymorphs.concrete(arg);
+        let target = |arg: &ArgType| if *arg == ArgType::Any { Ok(None) } else { polymorphic(*arg).map(Some) };
+        Ok(Self { args: candidate.args.iter().map(target).collect::<Result<_>>()?, result: polymorphic(candidate.definition.result)? })
+    }
+
+    /// That of the definition that is chosen for arguments of these types.
+    pub(crate) fn chosen(selection: Selection, inputs: &[SqlType]) -> Option<Self> {
+        match selection {
+            Selection::Found(candidate) => Self::of(&candidate, inputs).ok(),
+            Selection::Nothing | Selection::Ambiguous => None,
+        }
+    }
+}
+
+/// Casts the arguments to the candidate's types; answers them and the type of the result.
+pub(crate) fn cast_arguments(cx: &ExprContext<'_>, candidate: &Candidate, args: Vec<TypedExpr>) -> Result<(Vec<TypedExpr>, SqlType)> {
+    let inputs: Vec<SqlType> = args.iter().map(|a| a.ty).collect();
+    let signature = Signature::of(candidate, &inputs)?;
+    let mut cast = Vec::with_capacity(args.len());
+    for (arg, target) in args.into_iter().zip(signature.args) {
+        let Some(target) = target else {
+            cast.push(leave_open(cx, arg)?);
+            continue;
+        };
+        // The modifier stays on: rules may use it.
+        // Nor does a row become any record: its type tells the names of its columns.
+        let is_record = target == Scalar::Record.into() && arg.ty.scalar.is_row() && !arg.ty.is_array;
+        cast.push(if is_record {
+            arg
+        } else if arg.ty.without_typmod() == target {
+            TypedExpr { ty: SqlType { alias: target.alias, ..arg.ty }, ..arg }
+        } else {
+            coerce(cx, arg, target, CastContext::Implicit)?
+        });
+    }
+    Ok((cast, signature.result))
+}
+
+/// Casts the arguments to the candidate's types and makes the call.
+pub(crate) fn apply(cx: &ExprContext<'_>, candidate: &Candidate, args: Vec<TypedExpr>, name: &str) -> Result<TypedExpr> {
+    let definition = candidate.definition;
+    let (mut cast, result) = cast_arguments(cx, candidate, args)?;
+    let collation = collation::of_call(&definition.name, &cast)?;
+    if let Some(call) = collation::in_language(&definition.name, collation, &cast) {
+        return Ok(call.collated(collation));
+    }
+    if let Body::Build(rule) = definition.body {
+        cast.iter_mut().for_each(|arg| arg.collation = collation);
+        return Ok(rule(&Build { resolver: cx, name, result }, cast)?.collated(collation));
+    }
+    let types = cast.iter().map(|a| a.ty.without_typmod()).collect();
+    let function = LiftedFunction::new(definition, types, result);
+    let function = if candidate.spreads { function.spreading() } else { function }.collated(collation.collation());
+    Ok(TypedExpr::new(function.of(cast.into_iter().map(|a| a.expr).collect()), result).collated(collation))
+}

@@ -1,0 +1,223 @@
+//! Resolves calls of user-defined functions and operators.
+//!
+//! Each becomes a definition like the built-in ones, so that one set of rules chooses among both. Definitions live as long as the process; a changed
+//! function gets a new one.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use common::composites::{Attribute, RowDefinition, RowType, version_of};
+use common::types::{Scalar, SqlType};
+use datafusion::logical_expr::Volatility;
+
+use crate::context::ExprContext;
+use crate::definition::{ArgType, Body, Definition};
+use crate::error::{FunctionError, Result};
+use crate::library::container::{multiranges, ranges};
+use crate::lifted::LiftedFunction;
+use crate::resolve::overloads::{Candidate, Selection, cast_arguments, select_among, select_operator_among};
+use crate::resolve::polymorphic_types::Polymorphs;
+use crate::resolve::registry;
+use crate::routines::{Callee, Operator, Parameter, Routine, RoutineType};
+use crate::typed_expr::TypedExpr;
+
+impl Callee {
+    /// A call with a value for each parameter.
+    pub fn call(&self, cx: &ExprContext<'_>, args: Vec<TypedExpr>) -> Result<TypedExpr> {
+        match self {
+            Self::Routine(routine) => call(cx, routine, args, None),
+            Self::BuiltIn(name) => crate::resolve::call(cx, name, args, false),
+        }
+    }
+}
+
+impl RoutineType {
+    fn signature(&self) -> ArgType {
+        match self {
+            Self::Value(ty) => ArgType::Exact(ty.without_typmod()),
+            Self::Polymorphic(name) => ArgType::parse(name),
+        }
+    }
+}
+
+impl Parameter {
+    /// Whether it has the name that users gave a type, if they gave it one.
+    fn is_called(&self, ty: SqlType) -> bool {
+        matches!(&self.ty, RoutineType::Value(own) if own.alias == ty.alias)
+    }
+}
+
+impl Routine {
+    fn definition(&self) -> &'static Definition {
+        static KNOWN: Mutex<BTreeMap<String, &'static Definition>> = Mutex::new(BTreeMap::new());
+        let args: Vec<ArgType> = self.parameters.iter().map(|parameter| parameter.ty.signature()).collect();
+        let result = self.result.signature();
+        // A type's versions are equal, but have other labels or columns.
+        let version = |ty: &ArgType| if let ArgType::Exact(ty) = ty { version_of(*ty) } else { (0, 0) };
+        let versions: Vec<_> = args.iter().chain([&result]).map(version).collect();
+        let key = format!("routine {}: {}({args:?}) {result:?} {versions:?} {} {}", self.oid, self.name, self.returns_set, self.is_strict);
+        let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(found) = known.get(&key) {
+            return found;
+        }
+        let definition: &'static Definition = Box::leak(Box::new(Definition {
+            name: self.name.clone(),
+            key: key.clone(),
+            args,
+            variadic: false,
+            result,
+            strict: self.is_strict,
+            // Nothing computes it before its time.
+            volatility: Volatility::Volatile,
+            body: Body::Routine { oid: self.oid, returns_set: self.returns_set },
+            hidden: true,
+        }));
+        known.insert(key, definition);
+        definition
+    }
+
+    /// The result, with the types that polymorphic output arguments have for these arguments.
+    fn with_outputs(&self, result: SqlType, given: &[SqlType]) -> Result<SqlType> {
+        let is_open = self.outputs.iter().any(|ty| matches!(ty, RoutineType::Polymorphic(_)));
+        let Some(row) = result.row_definition().filter(|_| is_open) else { return Ok(result) };
+        let polymorphs = Polymorphs::of(&self.definition().args, given).unwrap_or_default();
+        let column = |(column, ty): (&Attribute, &RoutineType)| Ok((column.name.clone(), polymorphs.concrete(ty.signature())?));
+        let columns = row.attributes.iter().zip(&self.outputs).map(column).collect::<Result<Vec<_>>>()?;
+        Ok(Scalar::Row(RowType::intern(RowDefinition::anonymous(columns))).into())
+    }
+
+    /// Which parameter each argument is for, when so many have no name and the others these; `None` when it cannot be called so.
+    fn places(&self, positional: usize, named: &[&str]) -> Option<Vec<usize>> {
+        let last = self.parameters.len().checked_sub(1);
+        let mut places: Vec<usize> = (0..positional).collect();
+        if positional > self.parameters.len() {
+            let last = last.filter(|_| self.is_variadic)?;
+            places.iter_mut().for_each(|place| *place = (*place).min(last));
+        }
+        for name in named {
+            let place = self.parameters.iter().position(|parameter| parameter.name.as_deref() == Some(*name))?;
+            if places.contains(&place) {
+                return None;
+            }
+            places.push(place);
+        }
+        let is_complete = (0..self.parameters.len()).all(|at| places.contains(&at) || self.parameters[at].default.is_some());
+        is_complete.then_some(places)
+    }
+}
+
+/// The function that a call means.
+pub enum Chosen {
+    /// With the parameter of each argument; whether the last ones are elements of the last parameter's array.
+    Routine {
+        routine: Arc<Routine>,
+        places: Vec<usize>,
+        spreads: bool,
+    },
+    /// One of the server's own.
+    BuiltIn,
+    Nothing,
+    Ambiguous,
+}
+
+/// Chooses among functions of one name, and the server's own of that name (`own`), if there are any. `variadic`: the keyword stands before the last argument.
+pub fn choose(
+    cx: &ExprContext<'_>,
+    routines: &[Arc<Routine>],
+    own: Option<&str>,
+    types: &[SqlType],
+    names: &[&str],
+    variadic: bool,
+) -> Chosen {
+    let positional = types.len() - names.len();
+    let mut ways = Vec::new();
+    // Of those that differ by a domain only, the first one wins.
+    let others = |routine: &Routine| routine.parameters.iter().zip(types).filter(|(parameter, ty)| !parameter.is_called(**ty)).count();
+    let mut routines: Vec<&Arc<Routine>> = routines.iter().collect();
+    routines.sort_by_key(|routine| (routine.is_variadic, others(routine)));
+    // Where arguments have names, none are gathered into an array.
+    for routine in routines.into_iter().filter(|routine| !routine.is_variadic || variadic || names.is_empty()) {
+        let Some(places) = routine.places(positional, names) else { continue };
+        let last = routine.parameters.len().saturating_sub(1);
+        let spreads = routine.is_variadic && !variadic && places.contains(&last);
+        let definition = routine.definition();
+        let args = places.iter().map(|place| match definition.args[*place] {
+            ArgType::Exact(array) if spreads && *place == last => ArgType::Exact(array.element()),
+            ArgType::AnyArray if spreads && *place == last => ArgType::AnyElement,
+            ArgType::AnyCompatibleArray if spreads && *place == last => ArgType::AnyCompatible,
+            other => other,
+        });
+        ways.push((Candidate::of(definition, args.collect()), routine, places, spreads));
+    }
+    let own = own.filter(|name| names.is_empty() && !variadic && !registry::is_operator_symbol(name)).map_or(&[][..], registry::named);
+    let candidates = ways.iter().map(|(candidate, ..)| candidate.clone()).collect();
+    match select_among(cx.casts(), own, candidates, types) {
+        Selection::Found(found) => match ways.into_iter().find(|(candidate, ..)| std::ptr::eq(candidate.definition, found.definition)) {
+            Some((_, routine, places, spreads)) => Chosen::Routine { routine: Arc::clone(routine), places, spreads },
+            None => Chosen::BuiltIn,
+        },
+        Selection::Nothing => Chosen::Nothing,
+        Selection::Ambiguous => Chosen::Ambiguous,
+    }
+}
+
+/// The operator that operands of these types mean; `Ok(None)`: one of the server's own, which count if `with_own`, or none.
+pub fn choose_operator(
+    cx: &ExprContext<'_>,
+    operators: &[Arc<Operator>],
+    with_own: bool,
+    types: &[SqlType],
+) -> Result<Option<Arc<Operator>>, Ambiguous> {
+    let Some(first) = operators.first() else { return Ok(None) };
+    let own = if with_own { registry::named(&first.signature.name) } else { &[] };
+    let candidate = |operator: &Arc<Operator>| {
+        let definition = operator.signature.definition();
+        (definition.args.len() == types.len()).then(|| Candidate::of(definition, definition.args.clone()))
+    };
+    match select_operator_among(cx.casts(), own, operators.iter().filter_map(candidate).collect(), types) {
+        Selection::Found(found) => {
+            Ok(operators.iter().find(|operator| std::ptr::eq(operator.signature.definition(), found.definition)).cloned())
+        }
+        Selection::Nothing => Ok(None),
+        Selection::Ambiguous => Err(Ambiguous),
+    }
+}
+
+/// Several candidates fit equally well.
+#[derive(Clone, Copy, Debug)]
+pub struct Ambiguous;
+
+/// A call with a value for each parameter. A set is a list of `row`s, which may be more than the function says of its result.
+pub fn call(cx: &ExprContext<'_>, routine: &Routine, args: Vec<TypedExpr>, row: Option<SqlType>) -> Result<TypedExpr> {
+    let definition = routine.definition();
+    let (cast, result) = cast_arguments(cx, &Candidate::of(definition, definition.args.clone()), args)?;
+    let types: Vec<SqlType> = cast.iter().map(|arg| arg.ty.without_typmod()).collect();
+    let result = row.map_or_else(|| routine.with_outputs(result, &types), Ok)?;
+    let collation = crate::collation::common_collation(&cast)?;
+    let args = cast.into_iter().map(|arg| crate::casts::canonical(arg).expr).collect();
+    let call = match result.scalar {
+        Scalar::Range(_) if routine.is_constructor => registry::call_hidden(ranges::CONSTRUCTOR, types, result, args),
+        Scalar::Multirange(_) if routine.is_constructor => registry::call_hidden(multiranges::CONSTRUCTOR, types, result, args),
+        _ => LiftedFunction::new(definition, types, result).collated(collation.collation()).of(args),
+    };
+    Ok(TypedExpr::new(call, result).collated(collation))
+}
+
+/// The type that one of a signature with these parameters is when values of these types are given; `None` when nothing tells.
+pub fn concrete(parameters: &[RoutineType], wanted: &RoutineType, given: &[SqlType]) -> Option<SqlType> {
+    let mut args: Vec<ArgType> = parameters.iter().map(RoutineType::signature).collect();
+    // The rest of the values are the last parameter's elements.
+    if let Some(last) = args.last().copied().filter(|_| given.len() > args.len()) {
+        args.resize(given.len(), last);
+    }
+    Polymorphs::of(&args, given)?.concrete(wanted.signature()).ok()
+}
+
+/// A call of an aggregate for an array of the values of the rows.
+pub fn call_aggregate(routine: &Routine, rows: TypedExpr, given: &[SqlType]) -> Result<TypedExpr> {
+    let parameters: Vec<RoutineType> = routine.parameters.iter().map(|parameter| parameter.ty.clone()).collect();
+    let result = concrete(&parameters, &routine.result, given).ok_or(FunctionError::UndecidedPolymorphic)?;
+    let call =
+        LiftedFunction::new(routine.definition(), vec![rows.ty.without_typmod()], result).of(vec![crate::casts::canonical(rows).expr]);
+    Ok(TypedExpr::new(call, result))
+}

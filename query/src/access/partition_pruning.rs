@@ -1,0 +1,117 @@
+//! Which partitions a query can leave out: those in whose bounds no row fulfils its conditions.
+
+use std::sync::Arc;
+
+use catalog::objects::Table;
+use catalog::partitions::{PartitionBound, RangeEnd, RowKey};
+use catalog::state::CatalogState;
+use common::datum::Datum;
+use partition::prune::Constraint;
+
+use crate::access::constraints::{Constraints, allows, both};
+
+/// Whether a table is a partition, or in one, that has no row for these conditions.
+pub(crate) fn is_left_out(state: &CatalogState, table: &Arc<Table>, conditions: &Constraints) -> bool {
+    let mut partition = Arc::clone(table);
+    while let Some(bound) = partition.partition_bound.clone() {
+        let Some(parent) = partition.parents.first().and_then(|parent| state.table(*parent)) else { return false };
+        let Some(known) = Known::new(&parent, conditions) else { return false };
+        if !known.may_be_in(state, &bound) {
+            return true;
+        }
+        partition = parent;
+    }
+    false
+}
+
+/// Of a table and those that inherit from it, each of those that hold rows, and may hold some for these conditions: those that are nearer come first.
+pub(crate) fn members(state: &CatalogState, table: &Arc<Table>, conditions: &Constraints) -> Vec<Arc<Table>> {
+    if is_left_out(state, table, conditions) {
+        return Vec::new();
+    }
+    let mut found = vec![Arc::clone(table)];
+    let mut at = 0;
+    while let Some(parent) = found.get(at).cloned() {
+        let known = Known::new(&parent, conditions);
+        for child in state.children(parent.oid) {
+            let is_wanted = match (&known, &child.partition_bound) {
+                (Some(known), Some(bound)) => known.may_be_in(state, bound),
+                // Only a table that inherits otherwise may do so from several.
+                _ => !found.iter().any(|other| other.oid == child.oid),
+            };
+            if is_wanted {
+                found.push(Arc::clone(child));
+            }
+        }
+        at += 1;
+    }
+    found.retain(|member| !member.is_divided());
+    found
+}
+
+/// What conditions say of the key by which a table's rows are dealt out.
+struct Known<'a> {
+    table: &'a Arc<Table>,
+    columns: Vec<Option<&'a Constraint>>,
+    /// The keys that they leave, if these are few.
+    keys: Option<Vec<RowKey>>,
+}
+
+impl<'a> Known<'a> {
+    /// `None` for a table without such a key.
+    fn new(table: &'a Arc<Table>, conditions: &'a Constraints) -> Option<Self> {
+        let key = table.partition_key.as_ref()?;
+        let column = |attnum: &i16| table.column(*attnum).and_then(|column| conditions.get(&column.name));
+        let columns: Vec<Option<&Constraint>> = key.columns.iter().map(column).collect();
+        let keys = keys(&columns).and_then(|keys| keys.into_iter().map(|values| key.of_row(table, values).ok()).collect());
+        Some(Self { table, columns, keys })
+    }
+
+    fn may_be_in(&self, state: &CatalogState, bound: &PartitionBound) -> bool {
+        let first = self.columns.first().copied().flatten();
+        match (bound, &self.keys) {
+            (PartitionBound::Default, Some(keys)) => {
+                let others = || state.children(self.table.oid).filter_map(|other| other.partition_bound.as_ref());
+                !keys.iter().all(|key| others().any(|other| other.accepts(key)))
+            }
+            (_, Some(keys)) => keys.iter().any(|key| bound.accepts(key)),
+            (PartitionBound::List(values), None) => first.is_none_or(|known| values.iter().any(|value| allows(known, value))),
+            (PartitionBound::Range { from, to }, None) => first.is_none_or(|known| meets(known, from, to)),
+            (PartitionBound::Default | PartitionBound::Hash { .. }, None) => true,
+        }
+    }
+}
+
+/// The keys that conditions leave, if they leave few.
+fn keys(known: &[Option<&Constraint>]) -> Option<Vec<Vec<Datum>>> {
+    let values = |known: &Option<&Constraint>| match known {
+        Some(Constraint::OneOf(values)) => Some(values.clone()),
+        _ => None,
+    };
+    match known {
+        [only] => values(only).map(|values| values.into_iter().map(|value| vec![value]).collect()),
+        all => {
+            let each = all.iter().map(values).collect::<Option<Vec<_>>>()?;
+            let single = each.into_iter().map(|values| <[Datum; 1]>::try_from(values).ok().map(|[value]| value));
+            single.collect::<Option<Vec<Datum>>>().map(|key| vec![key])
+        }
+    }
+}
+
+/// Whether the first column of a range has values that a constraint leaves.
+fn meets(known: &Constraint, from: &[RangeEnd], to: &[RangeEnd]) -> bool {
+    let end = |ends: &[RangeEnd], is_in| match ends.first() {
+        Some(RangeEnd::Value(value)) => Some((value.clone(), is_in)),
+        _ => None,
+    };
+    // With further columns rows at the second end may be in it.
+    match both(known.clone(), Constraint::Between { lo: end(from, true), hi: end(to, to.len() > 1) }) {
+        Constraint::OneOf(values) => !values.is_empty(),
+        Constraint::Between { lo: Some((lo, lo_is_in)), hi: Some((hi, hi_is_in)) } => match lo.sql_cmp(&hi) {
+            std::cmp::Ordering::Less => true,
+            std::cmp::Ordering::Equal => lo_is_in && hi_is_in,
+            std::cmp::Ordering::Greater => false,
+        },
+        Constraint::Between { .. } => true,
+    }
+}

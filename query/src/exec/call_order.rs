@@ -1,0 +1,157 @@
+//! Functions with effects are called in PostgreSQL's order: row after row as they are sorted, and within a row from left to right.
+//!
+//! `SELECT nextval('s'), currval('s')` shows one number twice, which it would not if one column were computed after the other.
+
+use std::fmt;
+use std::sync::Arc;
+
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::compute::concat_batches;
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::catalog::Session;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::error::{DataFusionError, Result};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_expr::{Distribution, EquivalenceProperties, LexOrdering, OrderingRequirements, PhysicalExpr};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::projection::{ProjectionExec, ProjectionExpr};
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning, PlanProperties};
+use futures::StreamExt;
+
+use crate::exec::coordinator_only::is_bound_to_coordinator;
+
+/// VALUES with its volatile expressions computed, row after row; DataFusion would compute them next, column after column.
+pub(crate) fn compute_values(node: LogicalPlan, session: &dyn Session) -> Result<Transformed<LogicalPlan>> {
+    let LogicalPlan::Values(mut values) = node else { return Ok(Transformed::no(node)) };
+    for expr in values.values.iter_mut().flatten().filter(|expr| expr.is_volatile()) {
+        *expr = crate::optimizer::simplify::computed(expr, session.execution_props())?;
+    }
+    Ok(Transformed::yes(LogicalPlan::Values(values)))
+}
+
+/// Makes a [`CallsExec`] of each projection in which the order of calls shows.
+#[derive(Debug)]
+pub(crate) struct KeepCallOrder;
+
+impl PhysicalOptimizerRule for KeepCallOrder {
+    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+        let kept = plan.transform_up(|node| {
+            let Some(projection) = node.downcast_ref::<ProjectionExec>() else { return Ok(Transformed::no(node)) };
+            let mut calls = 0;
+            for output in projection.expr() {
+                output.expr.apply(|part| {
+                    calls += usize::from(part.is_volatile_node() && is_bound_to_coordinator(part));
+                    Ok(TreeNodeRecursion::Continue)
+                })?;
+            }
+            let input = Arc::clone(projection.input());
+            let is_sorted = calls > 0 && input.exists(|below| Ok(below.is::<SortExec>()))?;
+            let order = input.output_ordering().filter(|_| is_sorted).cloned();
+            // Of calls in streams side by side none would be the last, which `currval` tells of.
+            let is_parallel = calls > 0 && input.output_partitioning().partition_count() > 1;
+            if calls < 2 && order.is_none() && !is_parallel {
+                return Ok(Transformed::no(node));
+            }
+            let calls = Calls { outputs: projection.expr().to_vec(), schema: node.schema(), order, are_several: calls > 1 };
+            Ok(Transformed::yes(Arc::new(CallsExec::new(input, Arc::new(calls))) as Arc<dyn ExecutionPlan>))
+        })?;
+        Ok(kept.data)
+    }
+
+    fn name(&self) -> &str {
+        "keep_call_order"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// A projection over one stream, which no rule moves.
+#[derive(Debug)]
+pub(crate) struct CallsExec {
+    input: Arc<dyn ExecutionPlan>,
+    calls: Arc<Calls>,
+    properties: Arc<PlanProperties>,
+}
+
+#[derive(Debug)]
+struct Calls {
+    outputs: Vec<ProjectionExpr>,
+    schema: SchemaRef,
+    /// In which the rows have to come.
+    order: Option<LexOrdering>,
+    /// One call by itself goes through a batch in the rows' order anyway.
+    are_several: bool,
+}
+
+impl Calls {
+    fn of_rows(&self, batch: &RecordBatch) -> Result<RecordBatch> {
+        if self.are_several && batch.num_rows() > 1 {
+            let rows = (0..batch.num_rows()).map(|row| self.of_rows(&batch.slice(row, 1))).collect::<Result<Vec<_>>>()?;
+            return Ok(concat_batches(&self.schema, &rows)?);
+        }
+        let columns = self.outputs.iter().map(|output| output.expr.evaluate(batch)?.into_array(batch.num_rows()));
+        Ok(RecordBatch::try_new(Arc::clone(&self.schema), columns.collect::<Result<_>>()?)?)
+    }
+}
+
+impl CallsExec {
+    fn new(input: Arc<dyn ExecutionPlan>, calls: Arc<Calls>) -> Self {
+        let equivalences = EquivalenceProperties::new(Arc::clone(&calls.schema));
+        let properties =
+            PlanProperties::new(equivalences, Partitioning::UnknownPartitioning(1), input.pipeline_behavior(), input.boundedness());
+        Self { input, calls, properties: Arc::new(properties) }
+    }
+
+    pub(crate) fn outputs(&self) -> &[ProjectionExpr] {
+        &self.calls.outputs
+    }
+}
+
+impl DisplayAs for CallsExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for CallsExec {
+    fn name(&self) -> &'static str {
+        "CallsExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![&self.input]
+    }
+
+    fn required_input_distribution(&self) -> Vec<Distribution> {
+        vec![Distribution::SinglePartition]
+    }
+
+    fn required_input_ordering(&self) -> Vec<Option<OrderingRequirements>> {
+        vec![self.calls.order.clone().map(Into::into)]
+    }
+
+    fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
+        let input = children.pop().ok_or_else(|| DataFusionError::Internal("calls have one input".into()))?;
+        Ok(Arc::new(Self::new(input, Arc::clone(&self.calls))))
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let calls = Arc::clone(&self.calls);
+        let batches = self.input.execute(partition, context)?.map(move |batch| calls.of_rows(&batch?));
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
+    }
+}

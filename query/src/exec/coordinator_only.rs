@@ -1,0 +1,36 @@
+//! Which expressions only a coordinator can compute: those that read the catalog or the session, or that a worker cannot decode.
+
+use std::sync::Arc;
+
+use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use functions::resolve::registry;
+
+/// Whether this node of an expression, apart from its children, needs the coordinator.
+pub(crate) fn is_bound_to_coordinator(part: &Arc<dyn PhysicalExpr>) -> bool {
+    let stays = |call: &ScalarFunctionExpr| {
+        reads_session(call.fun().name())
+            || functions::effects::names_objects(call.fun())
+            || registry::scalar_udf(call.fun().name()).is_none()
+    };
+    part.downcast_ref::<ScalarSubqueryExpr>().is_some() || part.downcast_ref().is_some_and(stays)
+}
+
+/// Functions that ask the catalog or the session.
+fn reads_session(name: &str) -> bool {
+    [
+        "pg_",
+        "has_",
+        "obj_description",
+        "col_description",
+        "current_setting",
+        "set_config",
+        "format_type",
+        "nextval",
+        "currval",
+        "lastval",
+        "setval",
+    ]
+    .iter()
+    .any(|part| name.contains(part))
+}

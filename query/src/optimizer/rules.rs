@@ -1,0 +1,135 @@
+//! The rule lists of the analyzer and the optimizers: DataFusion's defaults, with our replacements and additions.
+//!
+//! Rules are replaced by name. If DataFusion renames, drops or repeats a replaced rule, no planner can be built. The tests in [`crate::planner`] hold the
+//! final lists, so a rule that DataFusion adds must be reviewed before it runs.
+
+use std::sync::Arc;
+
+use common::error::Report;
+use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
+use datafusion::optimizer::decorrelate_lateral_join::DecorrelateLateralJoin;
+use datafusion::optimizer::decorrelate_predicate_subquery::DecorrelatePredicateSubquery;
+use datafusion::optimizer::eliminate_filter::EliminateFilter;
+use datafusion::optimizer::eliminate_limit::EliminateLimit;
+use datafusion::optimizer::scalar_subquery_to_join::ScalarSubqueryToJoin;
+use datafusion::optimizer::{Analyzer, Optimizer, OptimizerRule};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
+use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
+
+use crate::distributed::checkpoints::AddCheckpoints;
+use crate::distributed::pushdown::{Colocate, PushIntoScatter};
+use crate::exec::call_order::KeepCallOrder;
+use crate::exec::gather::GatherUnions;
+use crate::exec::recursion::OwnRecursion;
+use crate::optimizer::apply_placement::PlaceApplies;
+use crate::optimizer::decorrelation::{ApplyTheRest, Tolerant};
+use crate::optimizer::equivalences::ForgetEquivalences;
+use crate::optimizer::filter_placement::PlaceFilters;
+use crate::optimizer::functional_dependencies::ForgetDependencies;
+use crate::optimizer::join_keys::KeysOfEqualities;
+use crate::optimizer::projection_placement::PlaceProjections;
+use crate::optimizer::simplify::Simplify;
+use crate::optimizer::sort_order::{KeepWrittenSorts, SortWhereOrderIsLost};
+
+type LogicalRule = Arc<dyn OptimizerRule + Send + Sync>;
+type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
+
+/// The analyzer. It needs no type coercion, because the binder has cast everything.
+pub(crate) fn analyzer() -> Analyzer {
+    Analyzer::with_rules(vec![Arc::new(ResolveGroupingFunction)])
+}
+
+/// The rules for an optimised plan whose parameters or outer references have just been given values.
+pub(crate) fn simplifier() -> Optimizer {
+    Optimizer::with_rules(vec![Arc::new(Simplify), Arc::new(EliminateFilter::new()), Arc::new(EliminateLimit::new())])
+}
+
+/// The logical rules. Those that turn subqueries into joins are followed by the one that turns the remaining subqueries into applies.
+pub(crate) fn logical() -> Result<Vec<LogicalRule>, Report> {
+    let mut list: RuleList<LogicalRule> = RuleList { rules: Optimizer::new().rules, name_of: |rule| rule.name() };
+    list.replace("decorrelate_predicate_subquery", |_| vec![Arc::new(Tolerant(DecorrelatePredicateSubquery::new()))])?;
+    list.replace("scalar_subquery_to_join", |_| vec![Arc::new(Tolerant(ScalarSubqueryToJoin::new()))])?;
+    list.replace("decorrelate_lateral_join", |_| vec![Arc::new(Tolerant(DecorrelateLateralJoin::new())), Arc::new(ApplyTheRest)])?;
+    // It treats the rows that a join repeats as equal, though a volatile function may distinguish them.
+    list.remove("eliminate_join")?;
+    list.replace("extract_equijoin_predicate", |_| vec![Arc::new(KeysOfEqualities)])?;
+    for name in ["replace_distinct_aggregate", "eliminate_duplicated_expr", "optimize_projections"] {
+        list.replace(name, |rule| vec![Arc::new(ForgetDependencies), rule])?;
+    }
+    list.replace("simplify_expressions", |_| vec![Arc::new(Simplify)])?;
+    list.replace("push_down_filter", |_| vec![Arc::new(PlaceFilters)])?;
+    list.rules.push(Arc::new(PlaceApplies));
+    Ok(list.rules)
+}
+
+/// The physical rules. Co-located operators are combined before DataFusion's rules run; other operators move into fragments once the exchanges are placed.
+pub(crate) fn physical() -> Result<Vec<PhysicalRule>, Report> {
+    let mut rules: Vec<PhysicalRule> = vec![Arc::new(OwnRecursion), Arc::new(KeepCallOrder), Arc::new(Colocate)];
+    rules.extend(PhysicalOptimizer::new().rules);
+    let mut list: RuleList<PhysicalRule> = RuleList { rules, name_of: |rule| rule.name() };
+    // Filters are placed already, and none of our scans absorbs one.
+    list.remove("FilterPushdown")?;
+    list.remove("FilterPushdown(Post)")?;
+    list.replace("EnsureRequirements", |rule| {
+        vec![Arc::new(ForgetEquivalences), Arc::new(KeepWrittenSorts), rule, Arc::new(SortWhereOrderIsLost)]
+    })?;
+    let [_, second] = list.positions("ProjectionPushdown")?;
+    list.rules[second] = Arc::new(PlaceProjections);
+    // It runs earlier; see below.
+    list.remove("SanityCheckPlan")?;
+    list.replace("EnsureCooperative", |rule| {
+        vec![
+            // Projections have moved since its first run, and report other properties of their columns.
+            Arc::new(SortWhereOrderIsLost),
+            // After this, operators only change position: orderings still hold, though less may be known about them.
+            Arc::new(SanityCheckPlan::new()),
+            Arc::new(PushIntoScatter),
+            rule,
+        ]
+    })?;
+    list.rules.push(Arc::new(GatherUnions));
+    list.rules.push(Arc::new(AddCheckpoints));
+    Ok(list.rules)
+}
+
+/// A list of rules that is edited by name.
+struct RuleList<R> {
+    rules: Vec<R>,
+    name_of: fn(&R) -> &str,
+}
+
+impl<R> RuleList<R> {
+    /// The positions of the rules with this name; an error unless there are exactly `N`.
+    fn positions<const N: usize>(&self, name: &str) -> Result<[usize; N], Report> {
+        let found: Vec<usize> = (0..self.rules.len()).filter(|at| (self.name_of)(&self.rules[*at]) == name).collect();
+        let count = found.len();
+        found.try_into().map_err(|_| Report::internal(format!("DataFusion has {count} optimizer rules named \"{name}\", expected {N}")))
+    }
+
+    /// Replaces the only rule with this name by the rules that `with` returns for it.
+    fn replace(&mut self, name: &str, with: impl FnOnce(R) -> Vec<R>) -> Result<(), Report> {
+        let [at] = self.positions(name)?;
+        let replacement = with(self.rules.remove(at));
+        self.rules.splice(at..at, replacement);
+        Ok(())
+    }
+
+    fn remove(&mut self, name: &str) -> Result<(), Report> {
+        self.replace(name, |_| Vec::new())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::RuleList;
+
+    #[test]
+    fn replacing_needs_exactly_one_rule_of_the_name() {
+        let mut list: RuleList<&'static str> = RuleList { rules: vec!["a", "b", "a"], name_of: |rule| rule };
+        list.replace("b", |rule| vec!["before", rule, "after"]).unwrap();
+        assert_eq!(list.remove("c").unwrap_err().message, "DataFusion has 0 optimizer rules named \"c\", expected 1");
+        assert_eq!(list.remove("a").unwrap_err().message, "DataFusion has 2 optimizer rules named \"a\", expected 1");
+        assert_eq!(list.rules, ["a", "before", "b", "after", "a"]);
+    }
+}
