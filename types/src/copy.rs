@@ -1,9 +1,18 @@
-//! The formats of COPY: what both directions share, and writing rows. Reading is in [`crate::copy_reader`].
+//! The formats of COPY: the options that both directions share, and the writer.
+//!
+//! On input, `reader` finds the rows in chunks of any size, `fields` splits text and CSV lines, `binary_header` checks the start of a binary file, and
+//! `row` is the result.
+
+mod binary_header;
+mod fields;
+mod reader;
+mod row;
 
 use memchr::{memchr, memchr2, memchr3};
 
-pub use crate::copy_reader::{CopyReader, CopyRow};
-use crate::encodings::Charset;
+pub use crate::copy::reader::CopyReader;
+pub use crate::copy::row::CopyRow;
+use crate::text::encodings::Charset;
 
 /// FORMAT.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -1,29 +1,47 @@
-//! Arithmetic and conversions of date, time, timestamp and timestamp with time zone.
+//! Dates, times and intervals. This file has the arithmetic and conversions of date, time, timestamp and timestamp with time zone.
 //!
-//! Months and days of an interval move a timestamp with time zone on the session's wall clock, its microseconds on the world's.
-//! Infinite values stay as they are, except where a difference would have to be told. Reading, writing and taking fields out are in
-//! the other `datetime` modules.
+//! Adding an interval to a timestamp with time zone applies its months and days in local time, and its microseconds in UTC. Infinite values stay
+//! infinite; subtracting them is an error.
+//!
+//! - [`calendar`]: the Gregorian calendar and the ranges of the types.
+//! - [`input`], [`output`], [`interval_text`]: text forms. `tokens` is the lexer for all input.
+//! - `fields` (`extract`), `truncate` (`date_trunc`, `date_bin`, `age`), [`interval`], [`timetz`], [`overlap`], [`moment`].
+//! - [`zone`], [`local_time_type`], [`posix_zone`], `zone_abbreviations`: time zones.
+
+pub mod calendar;
+pub(crate) mod fields;
+pub mod input;
+pub mod interval;
+pub mod interval_text;
+pub mod local_time_type;
+pub mod moment;
+pub mod output;
+pub mod overlap;
+pub mod posix_zone;
+pub mod timetz;
+pub(crate) mod tokens;
+pub(crate) mod truncate;
+pub mod zone;
+pub(crate) mod zone_abbreviations;
 
 use common::datum::Datum;
 use common::interval::Interval;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 
-pub use crate::datetime_cut::{Truncation, age, age_tz, date_bin, date_trunc, date_trunc_interval, date_trunc_tz};
-pub use crate::datetime_extract::{FieldReader, date_part, extract};
-pub use crate::datetime_parse::{parse_date, parse_time, parse_timestamp, parse_timestamptz};
-pub use crate::datetime_print::{write_date, write_time, write_timestamp, write_timestamptz};
+pub use crate::datetime::fields::{FieldReader, date_part, extract};
+pub use crate::datetime::input::{parse_date, parse_time, parse_timestamp, parse_timestamptz};
+pub use crate::datetime::output::{write_date, write_time, write_timestamp, write_timestamptz};
+pub use crate::datetime::truncate::{Truncation, age, age_tz, date_bin, date_trunc, date_trunc_interval, date_trunc_tz};
 
-use crate::calendar::{
+use crate::datetime::calendar::{
     Civil, DATE_INFINITY, DATE_NEGATIVE_INFINITY, DAY, HOUR, INFINITY, MINUTE, NEGATIVE_INFINITY, SECOND, civil_from_days, days_from_civil,
     days_in_month, is_date, is_timestamp, split,
 };
-use crate::datetime_tokens::FieldError;
+use crate::datetime::timetz::TimeTz;
+use crate::datetime::tokens::FieldError;
 use crate::error::ValueError;
 use crate::format_settings::{FormatSettings, TimeZone};
-use crate::interval;
-use crate::timetz::TimeTz;
-use crate::zone;
 
 /// 22008.
 pub(crate) fn overflow(message: impl Into<String>) -> ValueError {
@@ -230,8 +248,8 @@ pub enum ZoneName {
 
 /// Reads the zone of `AT TIME ZONE '…'`.
 pub fn zone_name(text: &str) -> Result<ZoneName, ValueError> {
-    if let Some(crate::zone_abbreviations::Meaning::Zone(zone)) = crate::zone_abbreviations::find(text)
-        && let (Some(tz), Some(name)) = (zone::named(zone), crate::zone_abbreviations::name(text))
+    if let Some(zone_abbreviations::Meaning::Zone(zone)) = zone_abbreviations::find(text)
+        && let (Some(tz), Some(name)) = (zone::named(zone), zone_abbreviations::name(text))
     {
         return Ok(ZoneName::Abbreviation(tz, name));
     }
@@ -243,7 +261,7 @@ pub fn zone_name(text: &str) -> Result<ZoneName, ValueError> {
 pub fn zone_of_interval(span: Interval) -> Result<ZoneName, ValueError> {
     if span.months != 0 || span.days != 0 {
         let mut text = Vec::new();
-        crate::interval_text::write(span, crate::format_settings::IntervalStyle::Postgres, &mut text);
+        interval_text::write(span, crate::format_settings::IntervalStyle::Postgres, &mut text);
         return Err(ValueError::new(
             SqlState::INVALID_PARAMETER_VALUE,
             format!("interval time zone \"{}\" must not include months or days", String::from_utf8_lossy(&text)),
@@ -280,7 +298,7 @@ pub fn timestamp_at_written_zone(timestamp: i64, zone: &str) -> Result<i64, Valu
     if !zone.starts_with(['+', '-']) {
         return timestamp_at_zone(timestamp, zone_name(zone)?);
     }
-    let offset = crate::datetime_parse::offset_seconds(zone).map_err(|error| match error {
+    let offset = input::offset_seconds(zone).map_err(|error| match error {
         FieldError::ZoneOverflow => refused(format!("numeric time zone \"{zone}\" out of range")),
         _ => refused(format!("time zone \"{zone}\" not recognized")),
     })?;
@@ -325,7 +343,7 @@ pub fn make_date(year: i32, month: i32, day: i32) -> Result<i32, ValueError> {
 fn shown_seconds(seconds: f64) -> String {
     let mut out = Vec::new();
     // %g has six digits.
-    crate::text_output::format_float8(seconds, -9, &mut out);
+    crate::numeric::output::format_float8(seconds, -9, &mut out);
     format!("{:0>2}", String::from_utf8_lossy(&out))
 }
 
@@ -365,7 +383,7 @@ pub fn from_epoch(seconds: f64) -> Result<i64, ValueError> {
     let fits = micros.abs() < 2_f64.powi(63);
     (fits && is_timestamp(micros as i64)).then_some(micros as i64).ok_or_else(|| {
         let mut text = Vec::new();
-        crate::text_output::format_float8(seconds, -9, &mut text);
+        crate::numeric::output::format_float8(seconds, -9, &mut text);
         overflow(format!("timestamp out of range: \"{}\"", String::from_utf8_lossy(&text)))
     })
 }

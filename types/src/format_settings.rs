@@ -3,7 +3,7 @@
 use chrono_tz::Tz;
 use serde::{Deserialize, Serialize};
 
-use crate::posix_zone::PosixZone;
+use crate::datetime::posix_zone::PosixZone;
 
 /// The first part of DateStyle.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -13,10 +13,9 @@ use std::fmt;
 use std::sync::Arc;
 
 pub use execute::{Options, exists, query, test};
-pub use moments::Moment;
 
 use crate::error::ValueError;
-use crate::json_parse::{Json, write_string};
+use crate::json::parse::{Json, write_string};
 use crate::regexp::Regexp;
 
 /// A path expression.

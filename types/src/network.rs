@@ -3,6 +3,8 @@
 //! An address of a network travels as bytes whose order is the values': the family (4 or 6), the network's bits with zeros behind them, the
 //! length of the mask, the whole address. A `macaddr` is its six bytes.
 
+pub mod macaddr8;
+
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use common::sqlstate::SqlState;

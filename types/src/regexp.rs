@@ -1,9 +1,16 @@
 //! PostgreSQL's regular expressions: compiled, cached, and matched.
 //!
-//! An expression is parsed ([`crate::regexp_parse`]) and searched for by the `regex` crates. These take the first match in the order of branches, and know
-//! neither lookaround nor back references. Where that could show, they only tell where a match may begin, and [`crate::regexp_groups`] does the rest.
+//! An expression is parsed ([`crate::regexp::parser`]) and searched for by the `regex` crates. These take the first match in the order of branches, and know
+//! neither lookaround nor back references. Where that could show, they only tell where a match may begin, and [`crate::regexp::groups`] does the rest.
 
+mod automaton;
+mod brackets;
+pub mod functions;
+mod groups;
 mod long_search;
+mod parser;
+mod posix;
+mod syntax;
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -15,12 +22,12 @@ use common::sqlstate::SqlState;
 use regex_automata::{Anchored, Input, meta};
 
 use crate::error::ValueError;
-use crate::letters::Letters;
-use crate::regexp_automaton::Budget;
-use crate::regexp_groups::Dealer;
-use crate::regexp_parse::{Options, Parsed, parse, too_complex};
-use crate::regexp_syntax::{Node, Preference};
-use crate::strings::BYTES_PER_TICK;
+use crate::regexp::automaton::Budget;
+use crate::regexp::groups::Dealer;
+use crate::regexp::parser::{Options, Parsed, parse, too_complex};
+use crate::regexp::syntax::{Node, Preference};
+use crate::text::letters::Letters;
+use crate::text::strings::BYTES_PER_TICK;
 use long_search::LongSearcher;
 
 /// A thread keeps so many compiled expressions.

@@ -2,10 +2,9 @@
 
 use common::sqlstate::SqlState;
 
+use crate::datetime::{interval_text, zone};
 use crate::error::ValueError;
 use crate::format_settings::{ByteaOutput, DateFormat, DateOrder, FormatSettings, IntervalStyle, TimeZone};
-use crate::interval_text;
-use crate::zone;
 
 fn invalid(name: &str, value: &str) -> ValueError {
     ValueError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid value for parameter \"{name}\": \"{value}\""))

@@ -8,10 +8,12 @@ use common::interval::Interval;
 use common::types::{Scalar, SqlType};
 use proptest::prelude::*;
 use serde_json::Value;
-use types::calendar::{END_TIMESTAMP, FIRST_TIMESTAMP};
+use types::datetime::calendar::{END_TIMESTAMP, FIRST_TIMESTAMP};
+use types::datetime::{self, interval};
 use types::error::ValueError;
 use types::format_settings::FormatSettings;
-use types::{datetime, interval, settings_text, text_input, text_output};
+use types::settings_text;
+use types::value::{text_input, text_output};
 
 struct Case<'a> {
     settings: FormatSettings,
@@ -63,7 +65,7 @@ impl Case<'_> {
 
     fn run(&self, operation: &str) -> Result<String, ValueError> {
         if let Some(scalar) = operation.strip_prefix("extract_") {
-            return self.extract(text_input::type_by_name(scalar).unwrap().scalar);
+            return self.extract(types::system::object_names::type_by_name(scalar).unwrap().scalar);
         }
         let zone = self.settings.time_zone;
         if let Some(result) = self.timestamps(operation) {

@@ -5,9 +5,9 @@
 use common::error::SqlError;
 use common::numeric::Numeric;
 use proptest::prelude::*;
-use types::decimal;
 use types::error::ValueError;
-use types::text_output::{format_float4, format_float8};
+use types::numeric::decimal;
+use types::numeric::output::{format_float4, format_float8};
 
 fn float_text(write: impl Fn(&mut Vec<u8>)) -> String {
     let mut out = Vec::new();

@@ -7,8 +7,11 @@ use common::datum::Datum;
 use common::error::SqlError;
 use common::types::{Scalar, SqlType};
 use types::error::ValueError;
+use types::format::{dates, dates_parse, numbers, numbers_read};
 use types::format_settings::FormatSettings;
-use types::{format_dates, format_dates_parse, format_numbers, format_numbers_read, settings_text, text_input, text_output};
+use types::settings_text;
+use types::system::object_names;
+use types::value::{text_input, text_output};
 
 fn show(value: &Datum, scalar: Scalar, settings: &FormatSettings) -> String {
     text_output::to_text(value, scalar.into(), settings)
@@ -17,24 +20,24 @@ fn show(value: &Datum, scalar: Scalar, settings: &FormatSettings) -> String {
 /// What the operation answers; `None` is NULL.
 fn run(operation: &str, value: &str, template: &str, settings: &FormatSettings) -> Result<Option<String>, ValueError> {
     match operation {
-        "to_date" => return Ok(Some(show(&Datum::Date(format_dates_parse::to_date(value, template)?), Scalar::Date, settings))),
+        "to_date" => return Ok(Some(show(&Datum::Date(dates_parse::to_date(value, template)?), Scalar::Date, settings))),
         "to_timestamp" => {
-            let instant = format_dates_parse::to_timestamp(value, template, settings.time_zone)?;
+            let instant = dates_parse::to_timestamp(value, template, settings.time_zone)?;
             return Ok(Some(show(&Datum::Timestamp(instant), Scalar::Timestamptz, settings)));
         }
-        "to_number" => return Ok(format_numbers_read::to_number(value, template)?.map(|n| n.to_string())),
+        "to_number" => return Ok(numbers_read::to_number(value, template)?.map(|n| n.to_string())),
         _ => {}
     }
-    let ty: SqlType = text_input::type_by_name(operation).unwrap();
+    let ty: SqlType = object_names::type_by_name(operation).unwrap();
     match (text_input::parse(value, ty, settings)?, ty.scalar) {
-        (Datum::Timestamp(t), Scalar::Timestamp) => format_dates::timestamp_to_char(t, template),
-        (Datum::Timestamp(t), _) => format_dates::timestamptz_to_char(t, template, settings.time_zone),
-        (Datum::Interval(span), _) => format_dates::interval_to_char(span, template),
-        (Datum::Int4(n), _) => format_numbers::int4_to_char(n, template).map(Some),
-        (Datum::Int8(n), _) => format_numbers::int8_to_char(n, template).map(Some),
-        (Datum::Numeric(n), _) => format_numbers::numeric_to_char(&n, template).map(Some),
-        (Datum::Float4(n), _) => format_numbers::float4_to_char(n, template).map(Some),
-        (Datum::Float8(n), _) => format_numbers::float8_to_char(n, template).map(Some),
+        (Datum::Timestamp(t), Scalar::Timestamp) => dates::timestamp_to_char(t, template),
+        (Datum::Timestamp(t), _) => dates::timestamptz_to_char(t, template, settings.time_zone),
+        (Datum::Interval(span), _) => dates::interval_to_char(span, template),
+        (Datum::Int4(n), _) => numbers::int4_to_char(n, template).map(Some),
+        (Datum::Int8(n), _) => numbers::int8_to_char(n, template).map(Some),
+        (Datum::Numeric(n), _) => numbers::numeric_to_char(&n, template).map(Some),
+        (Datum::Float4(n), _) => numbers::float4_to_char(n, template).map(Some),
+        (Datum::Float8(n), _) => numbers::float8_to_char(n, template).map(Some),
         (other, _) => panic!("{other:?}"),
     }
 }

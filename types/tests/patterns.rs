@@ -1,9 +1,8 @@
 //! LIKE and regular expressions: against each other, and what the functions over matches rely on.
 
 use proptest::prelude::*;
-use types::like::{ilike, like, like_bytes, like_escape, similar_to_regexp};
-use types::regexp::{Flags, Regexp};
-use types::regexp_functions as regexps;
+use types::regexp::{Flags, Regexp, functions as regexps};
+use types::text::like::{ilike, like, like_bytes, like_escape, similar_to_regexp};
 
 fn compiled(pattern: &str) -> Regexp {
     Regexp::compile(pattern, Flags::default()).expect("a valid expression")
@@ -79,7 +78,7 @@ fn an_escape_character_at_the_end_is_an_error_where_it_is_reached() {
     assert!(like("ab", "a\\").is_err());
     assert_eq!(like("a", "a\\"), Ok(false));
     assert_eq!(like("x", "a\\"), Ok(false));
-    assert_eq!(ilike("ŽLUŤ", "žl%", types::letters::Letters::All), Ok(true));
+    assert_eq!(ilike("ŽLUŤ", "žl%", types::text::letters::Letters::All), Ok(true));
 }
 
 #[test]

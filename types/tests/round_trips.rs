@@ -9,9 +9,9 @@ use common::numeric::Numeric;
 use common::row::{Field, RowReader, encode_row};
 use common::types::{Scalar, SqlType};
 use proptest::prelude::*;
-use types::calendar::{END_DAY, END_TIMESTAMP, FIRST_DAY, FIRST_TIMESTAMP};
+use types::datetime::calendar::{END_DAY, END_TIMESTAMP, FIRST_DAY, FIRST_TIMESTAMP};
 use types::format_settings::{ByteaOutput, DateFormat, DateOrder, FormatSettings, IntervalStyle, TimeZone};
-use types::{binary, text_input, text_output};
+use types::value::{binary, text_input, text_output};
 
 fn any_settings() -> impl Strategy<Value = FormatSettings> {
     use chrono_tz::Tz;

@@ -9,8 +9,9 @@ use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::types::{Scalar, SqlType};
 use types::format_settings::FormatSettings;
-use types::object_names::{self, ObjectNames};
-use types::{binary, settings_text, text_input, text_output};
+use types::settings_text;
+use types::system::object_names::{self, ObjectNames};
+use types::value::{binary, text_input, text_output};
 
 /// What is deliberately not as in PostgreSQL, with the reason.
 const DIFFERENT: &[(&str, &str, &str)] =
@@ -58,7 +59,7 @@ fn sql_type(text: &str) -> SqlType {
         "timestamp" => Scalar::Timestamp,
         "timestamptz" => Scalar::Timestamptz,
         "time" => Scalar::Time,
-        other => text_input::type_by_name(other).unwrap_or_else(|| panic!("{other}")).scalar,
+        other => object_names::type_by_name(other).unwrap_or_else(|| panic!("{other}")).scalar,
     };
     let typmod = match (scalar, modifiers.as_slice()) {
         (Scalar::Bpchar, []) => 5,

@@ -4,10 +4,10 @@ use common::sqlstate::SqlState;
 
 use super::real::{Real, checked};
 use super::{Circle, Line, Path, Point, Polygon, Rectangle, Segment};
-use crate::datetime_tokens::is_space;
 use crate::error::ValueError;
-use crate::text_input::parse_float8;
-use crate::text_output::format_float8;
+use crate::numeric::input::parse_float8;
+use crate::numeric::output::format_float8;
+use crate::text::whitespace::is_space;
 
 /// Reads a text from its beginning.
 struct Reader<'a> {

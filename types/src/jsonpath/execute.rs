@@ -13,13 +13,13 @@ use common::interrupt;
 use common::numeric::Numeric;
 use common::sqlstate::SqlState;
 
-use super::moments::Moment;
 use super::object_ids::ObjectIds;
 use super::{Arithmetic, Chain, Comparison, Head, Method, Path, Predicate, Step};
+use crate::datetime::moment::Moment;
 use crate::error::ValueError;
 use crate::format_settings::TimeZone;
-use crate::json_parse::{Json, parse_jsonb};
-use crate::{decimal, text_input};
+use crate::json::parse::{Json, parse_jsonb};
+use crate::numeric::decimal;
 
 /// How a path is applied.
 #[derive(Debug, Clone, Copy)]
@@ -587,7 +587,7 @@ impl<'a> Run<'a> {
     fn double(&mut self, rest: &[Step], item: &Item<'a>, results: &mut Results<'_, 'a>) -> Found {
         let value = match &**item {
             Json::Number(_) => item.as_numeric().and_then(|value| decimal::to_float8(&value).ok()),
-            Json::String(text) => text_input::parse_float8(text).ok(),
+            Json::String(text) => crate::numeric::input::parse_float8(text).ok(),
             _ => {
                 let message = "jsonpath item method .double() can only be applied to a string or numeric value";
                 return soft(SqlState::NON_NUMERIC_SQL_JSON_ITEM, message);

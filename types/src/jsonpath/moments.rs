@@ -2,16 +2,14 @@
 
 use std::cmp::Ordering;
 
-use common::datum::Datum;
 use common::sqlstate::SqlState;
-use common::types::Scalar;
 
 use crate::datetime;
+use crate::datetime::moment::Moment;
+use crate::datetime::timetz::TimeTz;
 use crate::error::ValueError;
-use crate::format_dates_parse::to_moment;
+use crate::format::dates_parse::to_moment;
 use crate::format_settings::{FormatSettings, TimeZone};
-use crate::text_output::to_text;
-use crate::timetz::TimeTz;
 
 /// The forms that are tried when no template says how the text is written.
 const TEMPLATES: [&str; 19] = [
@@ -35,17 +33,6 @@ const TEMPLATES: [&str; 19] = [
     "yyyy-mm-dd\"T\"HH24:MI:SSTZH",
     "yyyy-mm-dd\"T\"HH24:MI:SS",
 ];
-
-/// A value of a type of dates and times.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moment {
-    Date(i32),
-    Time(i64),
-    Timetz(TimeTz),
-    Timestamp(i64),
-    /// With the offset of the clock that shows it, in seconds east.
-    Timestamptz(i64, i32),
-}
 
 impl Moment {
     /// Reads a text, by a template or in one of the usual forms.
@@ -83,23 +70,6 @@ impl Moment {
         }
     }
 
-    /// The text as documents have it: ISO 8601.
-    pub fn text(self) -> String {
-        let settings = FormatSettings::default();
-        match self {
-            Self::Date(date) => to_text(&Datum::Date(date), Scalar::Date.into(), &settings),
-            Self::Time(time) => to_text(&Datum::Time(time), Scalar::Time.into(), &settings),
-            Self::Timetz(time) => format!("{}{}", Self::Time(time.time).text(), offset_text(time.offset)),
-            Self::Timestamp(timestamp) => to_text(&Datum::Timestamp(timestamp), Scalar::Timestamp.into(), &settings).replacen(' ', "T", 1),
-            Self::Timestamptz(timestamp, offset) => {
-                let local = timestamp.saturating_add(i64::from(offset) * 1_000_000);
-                let text = Self::Timestamp(local).text();
-                let (clock, era) = text.split_at(text.find(' ').unwrap_or(text.len()));
-                format!("{clock}{}{era}", offset_text(offset))
-            }
-        }
-    }
-
     /// The order of two; `None` where they cannot be compared. Only with a zone is one without an offset compared to one with it.
     pub(super) fn order(self, other: Self, zone: Option<TimeZone>) -> Result<Option<Ordering>, ValueError> {
         let in_zone = |from: Self, to: &str| {
@@ -130,11 +100,4 @@ impl Moment {
             _ => return Ok(None),
         }))
     }
-}
-
-/// `+05:20`
-fn offset_text(offset: i32) -> String {
-    let size = offset.unsigned_abs();
-    let seconds = if size.is_multiple_of(60) { String::new() } else { format!(":{:02}", size % 60) };
-    format!("{}{:02}:{:02}{seconds}", if offset < 0 { '-' } else { '+' }, size / 3600, size / 60 % 60)
 }

@@ -4,8 +4,8 @@
 
 use std::collections::HashMap;
 
-use crate::json_parse::Json;
-use crate::value_size::place_objects;
+use crate::json::parse::Json;
+use crate::json::stored_size::place_objects;
 
 /// What a document's number counts for.
 const DOCUMENT: u64 = 10_000_000_000;

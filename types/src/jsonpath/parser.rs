@@ -7,9 +7,9 @@ use common::sqlstate::SqlState;
 use super::lexer::{Token, syntax_error, tokens};
 use super::{Arithmetic, Chain, Comparison, Head, Method, Path, Predicate, Regex, Step};
 use crate::error::ValueError;
-use crate::json_parse::Json;
+use crate::json::parse::Json;
+use crate::numeric::input::parse_numeric;
 use crate::regexp::{Flags, Regexp};
-use crate::text_input::parse_numeric;
 
 /// Expressions may be nested this deep.
 const DEPTH_MAX: usize = 100;

@@ -9,7 +9,7 @@ use common::row::{decode_row, encode_row};
 use common::types::{SCALARS, Scalar, SqlType};
 use types::copy::{CopyFormat, CopyOptions, CopyReader, CopyRow};
 use types::format_settings::{DateOrder, FormatSettings};
-use types::{binary, text_input, text_output};
+use types::value::{binary, text_input, text_output};
 
 /// Every built-in type, the arrays of them, and some with modifiers.
 pub(crate) static TYPES: LazyLock<Vec<SqlType>> = LazyLock::new(|| {

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use proptest::test_runner::RngSeed;
 use types::format_settings::FormatSettings;
-use types::{binary, text_input};
+use types::value::{binary, text_input};
 
 /// Valid inputs of each decoder.
 #[derive(Default)]

@@ -1,0 +1,20 @@
+//! Character, byte and bit strings.
+//!
+//! - Functions: [`strings`], [`bytes`], [`bits`], [`like`], [`ascii_fold`].
+//! - Case and order: [`letters`] (independent of language) and [`collation`] (ICU).
+//! - Encodings: [`utf8`], [`encodings`], [`character_sets`].
+//! - SQL text: [`keywords`], [`quoting`], `whitespace`.
+
+pub mod ascii_fold;
+pub mod bits;
+pub mod bytes;
+pub mod character_sets;
+pub mod collation;
+pub mod encodings;
+pub mod keywords;
+pub mod letters;
+pub mod like;
+pub mod quoting;
+pub mod strings;
+pub mod utf8;
+pub(crate) mod whitespace;
