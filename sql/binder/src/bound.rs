@@ -1,0 +1,390 @@
+//! What binding makes of a statement.
+
+use common::collations::Collation;
+use common::ids::Oid;
+use common::types::SqlType;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use sqlparser::ast::Statement;
+use syntax::rewrite::row_lock::RowLockStrength;
+use syntax::statement::cursor::Movement;
+
+/// How EXPLAIN writes the plan.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum ExplainFormat {
+    #[default]
+    Text,
+    Json,
+    Yaml,
+    Xml,
+}
+
+/// A column of a result, as RowDescription tells it.
+#[derive(Clone, PartialEq, Debug)]
+pub struct OutputColumn {
+    pub name: String,
+    pub ty: SqlType,
+    /// The table column that it comes from unchanged: (relation, attnum).
+    pub origin: Option<(Oid, i16)>,
+    /// The collation, if it is another than the database's.
+    pub collation: Option<Collation>,
+}
+
+/// A query: the plan's output columns are `columns`, in order (the plan's own names are opaque). Parameters are placeholders `$n`.
+#[derive(Clone, Debug)]
+pub struct BoundQuery {
+    pub plan: LogicalPlan,
+    pub columns: Vec<OutputColumn>,
+}
+
+/// Expressions over the rows that a change wrote: RETURNING. The input schema is that of [`BoundInsert`], [`BoundUpdate`], [`BoundDelete`].
+#[derive(Clone, Debug)]
+pub struct BoundReturning {
+    pub expressions: Vec<Expr>,
+    pub columns: Vec<OutputColumn>,
+    /// Types of the `from.<i>` columns, which stand at the end of the source's rows; of an INSERT into a partitioned table the oid of the row's partition.
+    pub from_types: Vec<SqlType>,
+    /// With a subquery among the expressions: the list as a plan over the rows named [`WRITTEN_ROWS`], which are the columns `t.<i>` and then `from.<i>`.
+    pub plan: Option<LogicalPlan>,
+}
+
+/// The [`crate::given_rows::GivenRows`] that plans of RETURNING and ON CONFLICT read.
+pub const WRITTEN_ROWS: &str = "written";
+
+/// What ON CONFLICT does.
+#[derive(Clone, Debug)]
+pub enum ConflictAction {
+    Nothing,
+    Update {
+        /// (place in the table's visible columns, new value). Column names in the expressions: `t.<i>` the existing row's i-th visible column,
+        /// `excluded.<i>` the proposed one's.
+        assignments: Vec<(usize, Expr)>,
+        filter: Option<Expr>,
+        /// With a subquery among them: a plan over the rows named [`WRITTEN_ROWS`], the columns `t.<i>` and then `excluded.<i>`. It gives the assigned
+        /// values, and then whether the filter holds.
+        plan: Option<Box<LogicalPlan>>,
+    },
+}
+
+/// ON CONFLICT.
+#[derive(Clone, Debug)]
+pub struct OnConflict {
+    /// The unique key that it names, by oid; `None`: any.
+    pub arbiter: Option<Oid>,
+    pub action: ConflictAction,
+}
+
+/// INSERT: the source gives the table's visible columns, all of them, in order, with defaults filled in and assignment casts applied.
+/// RETURNING and checks see columns named `t.<i>`.
+#[derive(Clone, Debug)]
+pub struct BoundInsert {
+    pub target: Oid,
+    pub source: LogicalPlan,
+    /// The rows, when the source is a VALUES list or a single row without any column reference: one expression for each visible column.
+    pub rows: Option<Vec<Vec<Expr>>>,
+    pub on_conflict: Option<OnConflict>,
+    pub returning: Option<BoundReturning>,
+    pub view_checks: Vec<ViewCheck>,
+}
+
+/// What a row that is written through a view must fulfil.
+#[derive(Clone, Debug)]
+pub struct ViewCheck {
+    pub view: String,
+    /// Over the table's columns, `t.<i>`.
+    pub condition: Expr,
+}
+
+/// How many columns tell which row of a table one is: its key, its version, and the oid of its table, which may be one that inherits from the table named.
+pub const ROW_IDENTITY: usize = 3;
+
+/// UPDATE: the source gives, for each row to change (each target row once at most): the row's identity ([`ROW_IDENTITY`]), the old visible columns, the new visible columns (all of them, cast), then the
+/// columns of FROM items that RETURNING names. RETURNING sees `t.<i>` (new values) and `from.<i>`.
+#[derive(Clone, Debug)]
+pub struct BoundUpdate {
+    pub target: Oid,
+    pub source: LogicalPlan,
+    /// Places in the visible columns that are assigned.
+    pub assigned: Vec<usize>,
+    pub returning: Option<BoundReturning>,
+    /// When there is no FROM and no subquery: the WHERE condition and the assignments over columns `t.<i>`, for the point path.
+    pub simple: Option<SimpleChange>,
+    pub view_checks: Vec<ViewCheck>,
+}
+
+/// DELETE: the source gives the row's identity ([`ROW_IDENTITY`]), the old visible columns, then the columns of USING items that RETURNING names.
+/// RETURNING sees `t.<i>` (old values) and `from.<i>`.
+#[derive(Clone, Debug)]
+pub struct BoundDelete {
+    pub target: Oid,
+    pub source: LogicalPlan,
+    pub returning: Option<BoundReturning>,
+    pub simple: Option<SimpleChange>,
+}
+
+/// MERGE: the source gives the identity ([`ROW_IDENTITY`]) of the target's row (NULL without one), its old visible columns, what is to be done
+/// ([`MergeAction`]), and the new visible columns of an update or an insertion.
+#[derive(Clone, Debug)]
+pub struct BoundMerge {
+    pub target: Oid,
+    pub source: LogicalPlan,
+}
+
+/// What MERGE does with a row; the numbers stand in its plan.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MergeAction {
+    Nothing = 0,
+    Update = 1,
+    Delete = 2,
+    Insert = 3,
+}
+
+impl MergeAction {
+    /// The action of a number.
+    pub fn of(number: i32) -> Self {
+        match number {
+            1 => Self::Update,
+            2 => Self::Delete,
+            3 => Self::Insert,
+            _ => Self::Nothing,
+        }
+    }
+}
+
+/// A statement that changes rows in its WITH list, or that reads a query of its WITH list more than once and must compute it once.
+#[derive(Clone, Debug)]
+pub struct BoundParts {
+    /// The WITH queries that are carried out before, in order.
+    pub parts: Vec<BoundPart>,
+    /// What the statement answers.
+    pub main: Box<BoundStatement>,
+}
+
+/// A WITH query that is carried out by itself, once.
+#[derive(Clone, Debug)]
+pub struct BoundPart {
+    /// The [`crate::given_rows::GivenRows`] that stand for what it returns, and their types.
+    pub rows: String,
+    pub types: Vec<SqlType>,
+    pub statement: BoundStatement,
+    /// Nothing reads its rows: it runs behind the main statement.
+    pub is_unread: bool,
+}
+
+/// A change of one table by a condition over its own columns.
+#[derive(Clone, Debug)]
+pub struct SimpleChange {
+    pub filter: Option<Expr>,
+    /// (place in the visible columns, new value); empty for DELETE.
+    pub assignments: Vec<(usize, Expr)>,
+    /// The rows are in partitions of the target.
+    pub in_partitions: bool,
+}
+
+/// `SELECT … FROM one table WHERE …` without aggregates, windows, subqueries, DISTINCT or grouping: what the point path may take.
+/// Columns are named `t.<i>`.
+#[derive(Clone, Debug)]
+pub struct SimpleSelect {
+    pub relation: Oid,
+    /// The rows are in partitions of the relation.
+    pub in_partitions: bool,
+    pub filter: Option<Expr>,
+    pub outputs: Vec<Expr>,
+    /// ORDER BY over columns of the table: (place in the visible columns, descending, nulls first).
+    pub order_by: Vec<(usize, bool, bool)>,
+    pub limit: Option<Expr>,
+    pub offset: Option<Expr>,
+}
+
+/// What becomes of a row that somebody else has locked. Where a table has several clauses, the last of these counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum LockPolicy {
+    Wait,
+    SkipLocked,
+    NoWait,
+}
+
+/// One table whose rows a query locks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BoundRowLock {
+    pub relation: Oid,
+    pub strength: RowLockStrength,
+    pub policy: LockPolicy,
+}
+
+/// A query that locks the rows that it gives. The plan gives them in order, without LIMIT: first the result's columns, then the row's identity ([`ROW_IDENTITY`]) for
+/// each of the locks; a row that cannot be locked, or no longer matches, does not count for the limit.
+#[derive(Clone, Debug)]
+pub struct BoundLocking {
+    pub plan: LogicalPlan,
+    /// The types of the result's columns.
+    pub types: Vec<SqlType>,
+    pub locks: Vec<BoundRowLock>,
+    pub limit: Option<RowCount>,
+    pub offset: Option<RowCount>,
+}
+
+impl BoundLocking {
+    /// Its plan, and those of its counts.
+    pub(crate) fn plans(&mut self) -> impl Iterator<Item = &mut LogicalPlan> {
+        let counts = self.limit.iter_mut().chain(&mut self.offset).filter_map(|count| match count {
+            RowCount::Value(_) => None,
+            RowCount::Query(plan) => Some(plan),
+        });
+        counts.chain([&mut self.plan])
+    }
+}
+
+/// LIMIT or OFFSET of a locking query: a bigint, known before the first row is locked.
+#[derive(Clone, Debug)]
+pub enum RowCount {
+    /// Of constants and parameters.
+    Value(Expr),
+    /// With subqueries or users' functions: a plan of one row and one column.
+    Query(LogicalPlan),
+}
+
+impl BoundStatement {
+    /// Does something with each plan in it.
+    pub fn for_each_plan<E>(&mut self, act: &mut impl FnMut(&mut LogicalPlan) -> Result<(), E>) -> Result<(), E> {
+        let returning = match self {
+            Self::Insert(insert) => insert.returning.as_mut(),
+            Self::Update(update) => update.returning.as_mut(),
+            Self::Delete(delete) => delete.returning.as_mut(),
+            _ => None,
+        };
+        if let Some(plan) = returning.and_then(|returning| returning.plan.as_mut()) {
+            act(plan)?;
+        }
+        match self {
+            Self::Query { query, .. } => act(&mut query.plan),
+            Self::Insert(insert) => {
+                let conflict = insert.on_conflict.as_mut().map(|conflict| &mut conflict.action);
+                if let Some(ConflictAction::Update { plan: Some(plan), .. }) = conflict {
+                    act(plan)?;
+                }
+                act(&mut insert.source)
+            }
+            Self::Update(update) => act(&mut update.source),
+            Self::Delete(delete) => act(&mut delete.source),
+            Self::Merge(merge) => act(&mut merge.source),
+            Self::Parts(parts) => {
+                parts.parts.iter_mut().try_for_each(|part| part.statement.for_each_plan(act))?;
+                parts.main.for_each_plan(act)
+            }
+            Self::Explain { statement, .. } => statement.for_each_plan(act),
+            Self::Cursor(cursor) => match cursor.as_mut() {
+                BoundCursor::Declare(declare) => declare.statement.for_each_plan(act),
+                BoundCursor::Fetch { .. } | BoundCursor::Close(_) => Ok(()),
+            },
+            _ => Ok(()),
+        }
+    }
+
+    /// The tables whose rows it may change, `Some(None)` for any; `None` for a statement that changes none.
+    pub fn written_tables(&self) -> Option<Option<Vec<Oid>>> {
+        match self {
+            Self::Insert(insert) => Some(Some(vec![insert.target])),
+            Self::Update(update) => Some(Some(vec![update.target])),
+            Self::Delete(delete) => Some(Some(vec![delete.target])),
+            Self::Merge(merge) => Some(Some(vec![merge.target])),
+            Self::Parts(bound) => {
+                let all = bound.parts.iter().map(|part| &part.statement).chain([bound.main.as_ref()]);
+                let written: Vec<Option<Vec<Oid>>> = all.filter_map(Self::written_tables).collect();
+                (!written.is_empty()).then(|| written.into_iter().collect::<Option<Vec<_>>>().map(|tables| tables.concat()))
+            }
+            Self::Explain { analyze: true, statement, .. } => statement.written_tables(),
+            Self::Utility(_) => Some(None),
+            _ => None,
+        }
+    }
+}
+
+/// A statement, bound. Statements without expressions stay as the parser left them: whoever executes them reads the tree.
+#[derive(Clone, Debug)]
+pub enum BoundStatement {
+    Query {
+        query: BoundQuery,
+        /// Present when the statement has that simple shape.
+        simple: Option<Box<SimpleSelect>>,
+    },
+    Insert(Box<BoundInsert>),
+    Update(Box<BoundUpdate>),
+    Delete(Box<BoundDelete>),
+    Merge(Box<BoundMerge>),
+    Parts(Box<BoundParts>),
+    /// EXPLAIN of a statement.
+    Explain {
+        analyze: bool,
+        verbose: bool,
+        format: ExplainFormat,
+        statement: Box<BoundStatement>,
+    },
+    /// DECLARE, FETCH, MOVE, CLOSE.
+    Cursor(Box<BoundCursor>),
+    /// The command tag of [`syntax::parse::ParsedStatement::maintenance`].
+    Maintenance(&'static str),
+    /// DDL that the parser does not know.
+    Object(std::sync::Arc<syntax::statement::object::ObjectStatement>),
+    /// CALL.
+    Call(Box<BoundCall>),
+    /// DO, and what makes and changes functions.
+    Routine(std::sync::Arc<syntax::statement::routine::RoutineStatement>),
+    /// CREATE DATABASE and its like.
+    Database(std::sync::Arc<syntax::statement::database::DatabaseStatement>),
+    /// PREPARE TRANSACTION and what ends such ones.
+    TwoPhase(syntax::statement::transaction::TwoPhase),
+    /// DDL, COPY, transaction control, SET, SHOW, …
+    Utility(Box<Statement>),
+    /// No statement at all.
+    Empty,
+}
+
+/// CALL of a procedure.
+#[derive(Clone, Debug)]
+pub struct BoundCall {
+    /// See [`functions::routines::as_call`].
+    pub call: Expr,
+    /// What it gives back: one row, if there is a column.
+    pub columns: Vec<OutputColumn>,
+}
+
+/// A statement about cursors.
+#[derive(Clone, Debug)]
+pub enum BoundCursor {
+    Declare(Box<BoundDeclare>),
+    Fetch {
+        name: String,
+        movement: Movement,
+        is_move: bool,
+    },
+    /// `None`: all of them.
+    Close(Option<String>),
+}
+
+/// DECLARE.
+#[derive(Clone, Debug)]
+pub struct BoundDeclare {
+    pub name: String,
+    pub binary: bool,
+    /// `None`: neither SCROLL nor NO SCROLL.
+    pub scroll: Option<bool>,
+    pub hold: bool,
+    /// The tables whose rows' keys stand behind the columns of the query, and behind each key the oid of the row's own table.
+    pub keys: Vec<Oid>,
+    /// A query, alone or with parts.
+    pub statement: BoundStatement,
+}
+
+/// A bound statement with its parameters' types.
+#[derive(Clone, Debug)]
+pub struct Bound {
+    pub statement: BoundStatement,
+    /// Queries that lock rows, in the order in which they are carried out before the statement; scans of
+    /// [`crate::LockedRows`] stand for their rows, in the statement and in later ones of them.
+    pub locking: Vec<BoundLocking>,
+    pub parameters: Vec<SqlType>,
+    /// What it reads and writes.
+    pub accesses: crate::accesses::Accesses,
+    /// Whether it calls functions that users made: they may do anything in its transaction.
+    pub calls_routines: bool,
+}

@@ -1,0 +1,166 @@
+//! The [`Binder`], which holds the state of binding one statement, and the types that all parts of binding share.
+//!
+//! A query is bound to a [`relation::Relation`]: a plan and its output columns, each with an opaque unique name (`name␁q3_0`) and an SQL type. The names of
+//! the SQL text exist only in [`scope`]s, while a query is being bound.
+//!
+//! | module | subject |
+//! | --- | --- |
+//! | `scope`, `ctes`, `environment` | the columns and WITH queries that are visible, and what the current clause allows |
+//! | `relation` | a bound query, and helpers that build plans |
+//! | `outer_references` | a subquery's references to enclosing queries |
+//! | `placeholders` | columns that stand for window functions and set-returning functions |
+//! | `sort_keys` | ORDER BY items |
+//! | `settings` | the session's settings, or those for stored definitions |
+
+pub(crate) mod ctes;
+pub(crate) mod environment;
+pub(crate) mod outer_references;
+pub(crate) mod placeholders;
+pub(crate) mod relation;
+pub(crate) mod scope;
+pub(crate) mod settings;
+pub(crate) mod sort_keys;
+
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use common::interrupt;
+use datafusion::common::Column;
+use datafusion::logical_expr::Expr;
+use functions::context::{ExprContext, ParameterTypes, SessionSettings};
+use functions::effects::has_subquery;
+use functions::typed_expr::TypedExpr;
+use sqlparser::ast::Ident;
+use syntax::position::Location;
+use syntax::variables::Names;
+
+use crate::accesses::Accesses;
+use crate::bound::{BoundLocking, BoundPart};
+use crate::error::BindError;
+use crate::schema::{CatalogView, ViewInfo};
+use scope::MissingRows;
+use settings::Reading;
+
+/// Binds one statement.
+pub(crate) struct Binder<'a> {
+    pub(crate) view: &'a dyn CatalogView,
+    pub(crate) settings: Reading<'a>,
+    pub(crate) parameters: &'a ParameterTypes,
+    /// The text that positions count in.
+    pub(crate) source: &'a str,
+    /// Variables of the program around the statement.
+    pub(crate) names: Option<&'a dyn Names>,
+    /// The text may name relations by their oids, as views' texts do.
+    pub(crate) is_own: bool,
+    /// The functions whose bodies are being bound in place of their calls.
+    pub(crate) inlining: Vec<common::ids::Oid>,
+    /// A function that a user made is called.
+    pub(crate) calls_routines: Cell<bool>,
+    pub(crate) next_id: Cell<usize>,
+    pub(crate) locking: RefCell<Vec<BoundLocking>>,
+    /// The locking query that is bound next shows the keys of its rows behind its columns.
+    pub(crate) with_row_keys: Cell<bool>,
+    /// The views that are being bound, the innermost last.
+    pub(crate) views: RefCell<Vec<Arc<ViewInfo>>>,
+    /// Their oids.
+    pub(crate) owners: RefCell<Vec<common::ids::Oid>>,
+    pub(crate) accesses: RefCell<Accesses>,
+    /// There are rows within fences.
+    pub(crate) has_fences: Cell<bool>,
+    /// The tables whose policies are being bound.
+    pub(crate) securing: RefCell<Vec<common::ids::Oid>>,
+    /// Whether rows of a query are being locked: simple views then give their tables' rows.
+    pub(crate) locks_rows: Cell<bool>,
+    /// The tables that this is about; none: all.
+    pub(crate) locked_names: RefCell<Vec<String>>,
+    /// WITH queries that are carried out by themselves.
+    pub(crate) parts: RefCell<Vec<BoundPart>>,
+    /// Output columns that are literals of an open type, each with its literal: a set operation or an INSERT decides what they are.
+    pub(crate) open_literals: RefCell<HashMap<Expr, TypedExpr>>,
+    /// Where columns stand for the first time outside of aggregates: grouping may refuse them later.
+    pub(crate) column_places: RefCell<HashMap<Column, Location>>,
+    /// The columns of JOIN … USING that are computed, each with what it is: grouping by that will do.
+    pub(crate) merged_values: RefCell<HashMap<Expr, Expr>>,
+    /// Whether the next SELECT leaves output columns of an open type open, for a set operation or an INSERT around it.
+    pub(crate) keeps_open: Cell<bool>,
+    /// What is bound now is bound again later ([`Self::on_trial`]).
+    pub(crate) is_on_trial: Cell<bool>,
+    pub(crate) missing_rows: Cell<MissingRows>,
+    /// How many more expressions are bound before the statement is given up.
+    pub(crate) steps_left: Cell<usize>,
+    /// How often a WITH query, or a query inside a view, has been bound.
+    pub(crate) expansions: Cell<usize>,
+}
+
+/// A part that is bound in several ways to find out what it means, with such parts inside, takes twice the time for each of them. Nobody waits for more
+/// than so many expressions beyond what the text has.
+const STEPS_MAX: usize = 1_000_000;
+
+impl<'a> Binder<'a> {
+    pub(crate) fn new(view: &'a dyn CatalogView, settings: &'a SessionSettings, parameters: &'a ParameterTypes, source: &'a str) -> Self {
+        Self {
+            view,
+            settings: Reading::new(settings),
+            parameters,
+            source,
+            names: None,
+            is_own: false,
+            inlining: Vec::new(),
+            calls_routines: Cell::new(false),
+            next_id: Cell::new(0),
+            parts: RefCell::default(),
+            open_literals: RefCell::default(),
+            column_places: RefCell::default(),
+            merged_values: RefCell::default(),
+            keeps_open: Cell::new(false),
+            is_on_trial: Cell::new(false),
+            missing_rows: Cell::default(),
+            views: RefCell::default(),
+            owners: RefCell::default(),
+            accesses: RefCell::default(),
+            has_fences: Cell::new(false),
+            securing: RefCell::default(),
+            locks_rows: Cell::default(),
+            locked_names: RefCell::default(),
+            locking: RefCell::default(),
+            with_row_keys: Cell::new(false),
+            steps_left: Cell::new(STEPS_MAX + source.len()),
+            expansions: Cell::new(0),
+        }
+    }
+
+    pub(crate) fn cx(&self) -> ExprContext<'_> {
+        // Nearly every expression that is bound passes here.
+        interrupt::check();
+        ExprContext { settings: &self.settings, parameters: self.parameters }
+    }
+
+    /// A name that no other relation of the statement has.
+    pub(crate) fn unique(&self, prefix: &str) -> String {
+        let id = self.next_id.get();
+        self.next_id.set(id + 1);
+        format!("{prefix}{id}")
+    }
+
+    /// Where an identifier stands in the text.
+    pub(crate) fn position(&self, ident: &Ident) -> Option<u32> {
+        if self.views.borrow().is_empty() { syntax::position::position_of(ident.span.start, self.source) } else { None }
+    }
+
+    /// An error at the place of an identifier.
+    pub(crate) fn error_at(&self, ident: &Ident, error: BindError) -> BindError {
+        error.at(self.position(ident))
+    }
+}
+
+/// The name of a column in a plan: its name in SQL, and what makes it the only one of the name. DataFusion gives columns of several relations one
+/// qualifier when it joins a subquery, so the qualifier alone does not do.
+pub(crate) fn plan_name(name: &str, unique: &str) -> String {
+    format!("{name}{}{unique}", functions::typed_expr::PLAN_NAME_SEPARATOR)
+}
+
+/// Whether an expression must be computed by a plan: it has a subquery, or calls a function that waits or that a user made.
+pub(crate) fn needs_plan(expr: &Expr) -> bool {
+    functions::effects::waits(expr) || has_subquery(expr) || functions::routines::has_call(expr)
+}

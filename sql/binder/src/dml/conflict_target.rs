@@ -1,0 +1,97 @@
+//! Which unique key ON CONFLICT names.
+
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::utils::split_conjunction;
+use sqlparser::ast::{ConflictTarget, Expr as Tree};
+use syntax::embedded;
+use syntax::ident::ident_name;
+use syntax::parse::parse_expression;
+
+use crate::context::Binder;
+use crate::context::environment::Environment;
+use crate::context::scope::Scope;
+use crate::error::{BindError, Result};
+use crate::schema::{RelationInfo, UniqueKey};
+
+/// What a target asks of a key.
+struct Wanted {
+    /// Sorted, each once.
+    attnums: Vec<i16>,
+    expressions: Vec<Expr>,
+    condition: Vec<Expr>,
+}
+
+impl Binder<'_> {
+    /// The unique key that ON CONFLICT names.
+    pub(crate) fn arbiter(&self, info: &RelationInfo, target: &ConflictTarget, table: &Scope) -> Result<Oid> {
+        let names = match target {
+            ConflictTarget::OnConstraint(name) => {
+                let wanted = syntax::ident::name_parts(name)?.pop().unwrap_or_default();
+                return info.unique_keys.iter().find(|k| k.name == wanted).map(|k| k.oid).ok_or_else(|| {
+                    let message = format!("constraint \"{wanted}\" for table \"{}\" does not exist", info.name);
+                    BindError::new(SqlState::UNDEFINED_OBJECT, message)
+                });
+            }
+            ConflictTarget::Columns(names) => names,
+        };
+        let (elements, condition) = match embedded::inferred(names)? {
+            Some(inferred) => (inferred.elements, inferred.condition),
+            None => (names.iter().cloned().map(Tree::Identifier).collect(), None),
+        };
+        let wanted = self.wanted(info, &elements, condition.as_ref(), table)?;
+        for key in &info.unique_keys {
+            if self.fits(key, &wanted, table)? {
+                return Ok(key.oid);
+            }
+        }
+        let message = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
+        Err(BindError::new(SqlState::INVALID_COLUMN_REFERENCE, message))
+    }
+
+    fn wanted(&self, info: &RelationInfo, elements: &[Tree], condition: Option<&Tree>, table: &Scope) -> Result<Wanted> {
+        let (mut attnums, mut expressions) = (Vec::new(), Vec::new());
+        for element in elements {
+            match crate::expr::unnested(element) {
+                Tree::Identifier(ident) => {
+                    let name = ident_name(ident);
+                    let missing = || BindError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
+                    attnums.push(info.columns.iter().find(|c| c.name == name).ok_or_else(missing)?.attnum);
+                }
+                expression => expressions.push(self.of_row(expression, table)?),
+            }
+        }
+        attnums.sort_unstable();
+        attnums.dedup();
+        let condition = condition.map(|condition| self.of_row(condition, table)).transpose()?;
+        Ok(Wanted { attnums, expressions, condition: conjuncts(condition) })
+    }
+
+    fn of_row(&self, tree: &Tree, table: &Scope) -> Result<Expr> {
+        Ok(self.expression(tree, &Environment::new(table, None, None, "ON CONFLICT expressions"))?.expr)
+    }
+
+    fn of_text(&self, text: &str, table: &Scope) -> Result<Expr> {
+        let tree = parse_expression(text)?;
+        self.in_definition(|| self.of_row(&tree, table))
+    }
+
+    /// Whether a key has just these columns and expressions, and holds for all rows that the condition leaves.
+    fn fits(&self, key: &UniqueKey, wanted: &Wanted, table: &Scope) -> Result<bool> {
+        let mut attnums: Vec<i16> = key.attnums.iter().copied().filter(|attnum| *attnum > 0).collect();
+        attnums.sort_unstable();
+        attnums.dedup();
+        if attnums != wanted.attnums || key.expressions.is_empty() != wanted.expressions.is_empty() {
+            return Ok(false);
+        }
+        let expressions = key.expressions.iter().map(|text| self.of_text(text, table)).collect::<Result<Vec<Expr>>>()?;
+        let same = expressions.iter().all(|e| wanted.expressions.contains(e)) && wanted.expressions.iter().all(|e| expressions.contains(e));
+        let predicate = key.predicate.as_ref().map(|text| self.of_text(text, table)).transpose()?;
+        Ok(same && conjuncts(predicate).iter().all(|part| wanted.condition.contains(part)))
+    }
+}
+
+fn conjuncts(condition: Option<Expr>) -> Vec<Expr> {
+    condition.iter().flat_map(split_conjunction).cloned().collect()
+}

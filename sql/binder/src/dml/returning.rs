@@ -1,0 +1,91 @@
+//! RETURNING: expressions over the rows that a change wrote, which the executor gives as `t.<i>` and `from.<i>`.
+
+use common::datum::Datum;
+use common::sqlstate::SqlState;
+use common::types::{Scalar, SqlType};
+use datafusion::common::{Column, TableReference};
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
+use functions::resolve;
+use functions::typed_expr::TypedExpr;
+use sqlparser::ast::SelectItem;
+
+use crate::bound::{BoundReturning, OutputColumn, WRITTEN_ROWS};
+use crate::context::Binder;
+use crate::context::ctes::Ctes;
+use crate::context::environment::Environment;
+use crate::context::relation::Output;
+use crate::context::scope::{Scope, ScopeColumn, ScopeTable};
+use crate::error::{BindError, Result};
+use crate::schema::TABLE_OID;
+
+/// The tables of FROM or USING with their columns numbered as `from.<i>`.
+pub(crate) fn from_scope(tables: &[ScopeTable]) -> Vec<ScopeTable> {
+    let mut tables = tables.to_vec();
+    for (at, column) in tables.iter_mut().flat_map(|t| t.columns.iter_mut().chain(&mut t.system)).enumerate() {
+        let place = Expr::Column(Column::new(Some(TableReference::bare("from")), at.to_string()));
+        column.value = TypedExpr::new(place, column.value.ty).collated(column.value.collation);
+    }
+    tables
+}
+
+/// Of a row that goes to a partition, which one is known when it is written: its `tableoid` becomes what RETURNING is given beside the row.
+pub(crate) fn given_table(scope: &mut Scope) -> Vec<ScopeTable> {
+    let value = resolve::literal(&Datum::Null, Scalar::Oid.into());
+    let column = ScopeColumn { name: TABLE_OID.to_owned(), arrow: value.arrow(), value, origin: None, merged: false };
+    let given = from_scope(&[ScopeTable { columns: vec![column], ..ScopeTable::default() }]);
+    if let Some(target) = scope.tables.first_mut().filter(|target| !target.system.is_empty()) {
+        target.system = given.iter().flat_map(|table| table.columns.clone()).collect();
+    }
+    given
+}
+
+impl Binder<'_> {
+    /// `scope` is the table's columns, and then those of `from`.
+    pub(crate) fn returning(
+        &self,
+        items: Option<&[SelectItem]>,
+        scope: &Scope,
+        from: &[ScopeTable],
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<Option<BoundReturning>> {
+        let Some(items) = items else { return Ok(None) };
+        let env = Environment::new(scope, None, ctes, "RETURNING");
+        let outputs = self.select_list(items, &env)?;
+        if outputs.is_empty() {
+            return Err(BindError::new(SqlState::SYNTAX_ERROR, "RETURNING must have at least one column"));
+        }
+        let from_types: Vec<SqlType> = from.iter().flat_map(|t| t.columns.iter().chain(&t.system)).map(|c| c.value.ty).collect();
+        let mut expressions = Vec::with_capacity(outputs.len());
+        let mut columns = Vec::with_capacity(outputs.len());
+        for output in outputs {
+            let value = resolve::settle_unknown(&self.cx(), output.value)?;
+            columns.push(OutputColumn { name: output.name, ty: value.ty, origin: output.origin, collation: value.collation.collation() });
+            expressions.push(value);
+        }
+        let mut plan = None;
+        if expressions.iter().any(|value| crate::context::needs_plan(&value.expr)) {
+            let own: Vec<SqlType> = scope.tables.first().map(|t| t.columns.iter().map(|c| c.value.ty).collect()).unwrap_or_default();
+            let rows = self.written_rows(&[("t", &own), ("from", &from_types)])?;
+            let types: Vec<SqlType> = expressions.iter().map(|value| value.ty).collect();
+            let outputs = expressions.iter().map(|value| Output { name: String::new(), value: value.clone(), origin: None }).collect();
+            let relation = self.project(rows, outputs)?;
+            plan = Some(self.cast_columns(relation, &types)?.plan);
+        }
+        let expressions = expressions.into_iter().map(|value| value.expr).collect();
+        Ok(Some(BoundReturning { expressions, columns, from_types, plan }))
+    }
+
+    /// The rows that a change writes, as columns `<qualifier>.<i>`.
+    pub(crate) fn written_rows(&self, qualifiers: &[(&str, &[SqlType])]) -> Result<LogicalPlan> {
+        let types: Vec<SqlType> = qualifiers.iter().flat_map(|(_, types)| types.iter().copied()).collect();
+        let scan = self.given_rows(WRITTEN_ROWS, &types)?;
+        let mut fields = scan.schema().columns().into_iter();
+        let mut named = Vec::with_capacity(types.len());
+        for (qualifier, types) in qualifiers {
+            for (at, field) in (0..types.len()).zip(&mut fields) {
+                named.push(Expr::Column(field).alias_qualified(Some(TableReference::bare(*qualifier)), at.to_string()));
+            }
+        }
+        Ok(LogicalPlan::Projection(Projection::try_new(named, std::sync::Arc::new(scan))?))
+    }
+}

@@ -1,0 +1,152 @@
+//! What a name that is not there was perhaps meant to be: PostgreSQL's hints.
+
+use common::error::{Report, SqlError};
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use sqlparser::ast::{DataType, Ident, ObjectName, TableFactor, TableWithJoins};
+use syntax::ident::ident_name;
+
+use crate::context::Binder;
+use crate::context::environment::Environment;
+use crate::context::scope::ScopeTable;
+use crate::error::BindError;
+
+/// Names that differ by more are not alike.
+const DISTANCE_MAX: usize = 3;
+
+/// The columns that are nearest to a name: two at most, and none when there are more of them.
+struct Nearest {
+    /// What a column must not be farther than.
+    distance: usize,
+    found: Vec<String>,
+}
+
+impl Nearest {
+    fn consider(&mut self, distance: usize, shown: &str) {
+        if distance < self.distance {
+            self.distance = distance;
+            self.found = vec![shown.to_owned()];
+        } else if distance == self.distance {
+            match self.found.len() {
+                2 => {
+                    self.found.clear();
+                    self.distance = distance.saturating_sub(1);
+                }
+                0 if self.distance > DISTANCE_MAX => {}
+                _ => self.found.push(shown.to_owned()),
+            }
+        }
+    }
+}
+
+impl Binder<'_> {
+    /// 42703 for `name` or `table.name`, with the columns that are most like it.
+    pub(crate) fn missing_column(&self, table: Option<&str>, name: &str, env: &Environment<'_>) -> BindError {
+        if matches!(name, "ctid" | "xmin" | "xmax" | "cmin" | "cmax")
+            && env.scope.columns().any(|column| column.name == common::row::TABLE_OID)
+        {
+            return BindError::unsupported(format!("the system column {name}"));
+        }
+        let shown = table.map_or_else(|| format!("\"{name}\""), |table| format!("{table}.{name}"));
+        let report = Report::new(SqlState::UNDEFINED_COLUMN, format!("column {shown} does not exist"));
+        let mut nearest = Nearest { distance: DISTANCE_MAX + 1, found: Vec::new() };
+        let mut level = Some(env);
+        while let Some(around) = level {
+            for item in around.scope.tables.iter().filter(|item| !item.name.is_empty()) {
+                let penalty = table.map_or(0, |table| levenshtein(table, &item.name));
+                for column in item.columns.iter().filter(|column| !column.name.is_empty()) {
+                    let distance = levenshtein(&column.name, name);
+                    // More than half of the characters are others.
+                    if distance <= name.len() / 2 {
+                        nearest.consider(distance + penalty, &format!("{}.{}", item.name, column.name));
+                    }
+                }
+            }
+            level = around.outer;
+        }
+        match nearest.found.as_slice() {
+            [one] => report.with_hint(format!("Perhaps you meant to reference the column \"{one}\".")).into(),
+            [one, other] => {
+                report.with_hint(format!("Perhaps you meant to reference the column \"{one}\" or the column \"{other}\".")).into()
+            }
+            _ => report.into(),
+        }
+    }
+
+    /// The error of a type's name, or 3F000 when its schema is not there either.
+    pub(crate) fn missing_type(&self, ty: &DataType, error: BindError) -> BindError {
+        let DataType::Custom(name, _) = ty else { return error };
+        syntax::ident::name_parts(name).map_err(BindError::from).and_then(|parts| self.check_schema(&parts)).err().unwrap_or(error)
+    }
+
+    /// 42P01 for a table that no FROM item is called by; one that has another name here is told.
+    pub(crate) fn missing_item(&self, table: &str, env: &Environment<'_>) -> BindError {
+        let named = self.relation(&ObjectName::from(vec![Ident::with_quote('"', table)])).ok();
+        let is_it = |item: &&ScopeTable, oid: Oid| item.columns.iter().any(|column| column.origin.is_some_and(|(of, _)| of == oid));
+        let mut level = Some(env);
+        while let (Some(around), Some(info)) = (level, &named) {
+            if let Some(item) = around.scope.tables.iter().find(|item| is_it(item, info.oid) && item.name != table) {
+                let message = format!("invalid reference to FROM-clause entry for table \"{table}\"");
+                return Report::new(SqlState::UNDEFINED_TABLE, message)
+                    .with_hint(format!("Perhaps you meant to reference the table alias \"{}\".", item.name))
+                    .into();
+            }
+            level = around.outer;
+        }
+        crate::context::scope::missing_from(table)
+    }
+
+    /// A name that an item of a FROM clause did not find: another item may have it, which it cannot see.
+    pub(crate) fn out_of_reach(&self, items: &[TableWithJoins], error: BindError) -> BindError {
+        let report = error.report();
+        if !matches!(report.sqlstate, SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_COLUMN) {
+            return error;
+        }
+        const REACH: &str = "but it cannot be referenced from this part of the query.";
+        let factors = items.iter().flat_map(|item| std::iter::once(&item.relation).chain(item.joins.iter().map(|join| &join.relation)));
+        for factor in factors {
+            let TableFactor::Table { name, alias, .. } = factor else { continue };
+            let Some(table) = alias.as_ref().map(|alias| &alias.name).or_else(|| name.0.last()?.as_ident()).map(ident_name) else {
+                continue;
+            };
+            if report.message == crate::context::scope::missing_from(&table).report().message {
+                let message = format!("invalid reference to FROM-clause entry for table \"{table}\"");
+                return Report { message, ..report }.with_hint(format!("There is an entry for table \"{table}\", {REACH}")).into();
+            }
+            let Some(info) = self.relation(name).ok().filter(|_| report.sqlstate == SqlState::UNDEFINED_COLUMN) else { continue };
+            if let Some(column) = info.columns.iter().find(|c| report.message == format!("column \"{}\" does not exist", c.name)) {
+                let hint = format!("There is a column named \"{}\" in table \"{table}\", {REACH}", column.name);
+                return report.with_hint(hint).into();
+            }
+        }
+        error
+    }
+}
+
+/// How many bytes have to be put in, taken out or replaced.
+fn levenshtein(left: &str, right: &str) -> usize {
+    let mut row: Vec<usize> = (0..=right.len()).collect();
+    for (at, a) in left.bytes().enumerate() {
+        let mut diagonal = at;
+        row[0] = at + 1;
+        for (place, b) in right.bytes().enumerate() {
+            let replaced = diagonal + usize::from(a != b);
+            diagonal = row[place + 1];
+            row[place + 1] = replaced.min(row[place] + 1).min(diagonal + 1);
+        }
+    }
+    row[right.len()]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::levenshtein;
+
+    #[test]
+    fn distances() {
+        assert_eq!(
+            [levenshtein("id", "idd"), levenshtein("kitten", "sitting"), levenshtein("", "ab"), levenshtein("x", "x")],
+            [1, 3, 2, 0]
+        );
+    }
+}

@@ -1,0 +1,36 @@
+//! Variables of the program that a statement stands in ([`syntax::variables`]).
+
+use common::error::Report;
+use common::sqlstate::SqlState;
+use functions::collation::Derivation;
+use functions::resolve;
+use functions::typed_expr::TypedExpr;
+use syntax::variables::Preference;
+
+use crate::context::Binder;
+use crate::error::Result;
+
+impl Binder<'_> {
+    /// What a name means that may be a variable, where it is this column or none.
+    pub(crate) fn or_variable(&self, column: Option<TypedExpr>, parts: &[String]) -> Result<Option<TypedExpr>> {
+        let Some(names) = self.names else { return Ok(column) };
+        if column.is_some() && names.preference() == Preference::Column {
+            return Ok(column);
+        }
+        let variable = match names.find(parts) {
+            // A row without such a column is not what is meant.
+            Err(_) if column.is_some() => None,
+            found => found?,
+        };
+        let Some(variable) = variable else { return Ok(column) };
+        if column.is_some() && names.preference() == Preference::Neither {
+            let message = format!("column reference \"{}\" is ambiguous", parts.join("."));
+            return Err(Report::new(SqlState::AMBIGUOUS_COLUMN, message)
+                .with_detail("It could refer to either a PL/pgSQL variable or a table column.")
+                .into());
+        }
+        self.parameters.note(variable.parameter, Some(variable.ty));
+        let collation = variable.collation.map_or(Derivation::Default, Derivation::Implicit);
+        Ok(Some(resolve::parameter(&self.cx(), variable.parameter).collated(collation)))
+    }
+}

@@ -1,0 +1,9 @@
+//! What the current role may see and change.
+//!
+//! - `privileges` records the relations and columns that a statement uses. The caller checks them.
+//! - `row_security` turns policies into conditions on the rows that are read and written.
+//! - `barriers` keeps functions that could leak a value away from rows that a policy or a view hides.
+
+pub(crate) mod barriers;
+pub(crate) mod privileges;
+pub(crate) mod row_security;

@@ -1,0 +1,288 @@
+//! Row security: the policies of a table become conditions on the rows that are read, and on those that are written.
+
+use std::sync::Arc;
+
+use common::datum::Datum;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use common::types::Scalar;
+use datafusion::logical_expr::{Expr, LogicalPlan, lit};
+use functions::resolve;
+use functions::typed_expr::TypedExpr;
+use sqlparser::ast::{SetExpr, Statement, TableFactor};
+use syntax::parse::{Syntax, parse_expression, parse_generated};
+
+use crate::bound::{ConflictAction, OnConflict};
+use crate::context::Binder;
+use crate::context::environment::Environment;
+use crate::context::relation::{Output, filter};
+use crate::context::scope::{Scope, ScopeColumn, ScopeTable, row_scope};
+use crate::dml::merge::case;
+use crate::error::{BindError, Result};
+use crate::schema::{RelationInfo, RelationKind, RowPolicy, RowSecurity, ViewInfo};
+use crate::view::updatable::ViewTarget;
+
+/// What a condition is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// To leave rows out.
+    Filter,
+    /// To refuse rows, which are called so; `true`: by the condition on rows that are there.
+    Check(&'static str, bool),
+}
+
+impl Binder<'_> {
+    /// The policies that count for a table now.
+    fn row_security(&self, info: &RelationInfo) -> Result<Option<Arc<RowSecurity>>> {
+        if info.kind != RelationKind::Table {
+            return Ok(None);
+        }
+        let through = self.owners.borrow().last().copied();
+        Ok(self.view.row_security(info.oid, through, &self.settings)?)
+    }
+
+    /// Whether policies count for a table.
+    pub(crate) fn is_secured(&self, info: &RelationInfo) -> Result<bool> {
+        Ok(self.row_security(info)?.is_some())
+    }
+
+    /// Does something with a table that is changed through a view: the view's owner does it.
+    pub(crate) fn beneath<T>(&self, view: Option<&ViewTarget>, run: impl FnOnce() -> Result<T>) -> Result<T> {
+        let Some((view, _)) = view.and_then(|view| view.chain.first()) else { return run() };
+        self.owners.borrow_mut().push(*view);
+        let done = run();
+        self.owners.borrow_mut().pop();
+        done
+    }
+
+    /// The rows of an INSERT, which must fulfil the policies; `None` where there are none.
+    pub(crate) fn checked_insert(&self, source: &LogicalPlan, info: &RelationInfo, reads: bool) -> Result<Option<LogicalPlan>> {
+        let columns = source.schema().columns().into_iter().map(Expr::Column);
+        let mut values: Vec<TypedExpr> = columns.zip(&info.columns).map(|(value, column)| TypedExpr::new(value, column.ty)).collect();
+        if !self.demand_of_new(info, &mut values, 'a', reads)? {
+            return Ok(None);
+        }
+        let outputs = values.into_iter().zip(&info.columns);
+        let outputs = outputs.map(|(value, column)| Output { name: column.name.clone(), value, origin: None }).collect();
+        Ok(Some(self.project(source.clone(), outputs)?.plan))
+    }
+
+    /// ON CONFLICT DO UPDATE, with what the policies say of the row that is there and of what becomes of it.
+    pub(crate) fn checked_conflict(&self, conflict: OnConflict, info: &RelationInfo) -> Result<OnConflict> {
+        let ConflictAction::Update { assignments, filter: given, .. } = &conflict.action else { return Ok(conflict) };
+        if !self.is_secured(info)? {
+            return Ok(conflict);
+        }
+        let scope = row_scope("t", &info.name, info);
+        let old: Vec<TypedExpr> = scope.tables.iter().flat_map(|table| &table.columns).map(|column| column.value.clone()).collect();
+        let mut new = old.clone();
+        for (at, value) in assignments {
+            new[*at].expr = value.clone();
+        }
+        let mut demands = self.demands(info, &old, 'w', Purpose::Check("new", true))?;
+        demands.extend(self.demands(info, &old, 'r', Purpose::Check("new", true))?);
+        demands.extend(self.demands(info, &new, 'w', Purpose::Check("new", false))?);
+        demands.extend(self.demands(info, &new, 'r', Purpose::Check("new", false))?);
+        let filter = Some(demanded(given.clone().unwrap_or_else(|| lit(true)), demands));
+        Ok(OnConflict { action: self.conflict_update(info, assignments.clone(), filter)?, ..conflict })
+    }
+
+    /// The condition of a clause of MERGE, with what the policies say of the row that it changes (`old`) and of the row that it makes.
+    pub(crate) fn checked_clause(
+        &self,
+        info: &RelationInfo,
+        condition: Expr,
+        old: Option<(&[TypedExpr], char)>,
+        new: Option<(&[Expr], char)>,
+    ) -> Result<Expr> {
+        if !self.is_secured(info)? {
+            return Ok(condition);
+        }
+        let mut demands = Vec::new();
+        if let Some((old, command)) = old {
+            demands.extend(self.demands(info, old, command, Purpose::Check("target", true))?);
+        }
+        if let Some((new, command)) = new {
+            let new: Vec<TypedExpr> = new.iter().zip(&info.columns).map(|(v, column)| TypedExpr::new(v.clone(), column.ty)).collect();
+            demands.extend(self.demands(info, &new, command, Purpose::Check("new", false))?);
+        }
+        Ok(demanded(condition, demands))
+    }
+
+    /// The rows of a scan that commands may see.
+    pub(crate) fn secured(&self, plan: LogicalPlan, table: &ScopeTable, info: &RelationInfo, commands: &[char]) -> Result<LogicalPlan> {
+        let Some(security) = self.row_security(info)? else { return Ok(plan) };
+        let mut plan = plan;
+        for command in commands {
+            for (_, condition) in self.conditions(&security, table, info, *command, Purpose::Filter)? {
+                plan = filter(plan, condition)?;
+            }
+        }
+        self.fence(plan)
+    }
+
+    /// Makes the first of the values of new rows demand what the policies say of these, so that nothing but what is written is looked at;
+    /// `reads`: they must be seen too. Whether there are policies.
+    pub(crate) fn demand_of_new(&self, info: &RelationInfo, values: &mut [TypedExpr], command: char, reads: bool) -> Result<bool> {
+        if !self.is_secured(info)? {
+            return Ok(false);
+        }
+        let mut demands = self.demands(info, values, command, Purpose::Check("new", false))?;
+        if reads {
+            demands.extend(self.demands(info, values, 'r', Purpose::Check("new", false))?);
+        }
+        let Some(first) = values.first_mut() else { return Err(BindError::unsupported("row-level security of a table without columns")) };
+        let null = resolve::literal(&Datum::Null, first.ty).expr;
+        let holds = demanded(lit(true), demands);
+        first.expr = case(std::iter::once((holds, first.expr.clone())), null);
+        Ok(true)
+    }
+
+    /// What the policies demand of a row, each of which fails unless it holds.
+    fn demands(&self, info: &RelationInfo, values: &[TypedExpr], command: char, purpose: Purpose) -> Result<Vec<Expr>> {
+        let Some(security) = self.row_security(info)? else { return Ok(Vec::new()) };
+        let mut table = table_of(info, values);
+        if matches!(purpose, Purpose::Check(_, false)) {
+            self.generate(info, &mut table)?;
+        }
+        // Of rows to be seen nothing but USING counts.
+        let checks = self.conditions(&security, &table, info, command, purpose)?;
+        let (row, by) = match purpose {
+            Purpose::Check(row, true) => (row, " (USING expression)"),
+            Purpose::Check(row, false) => (row, ""),
+            Purpose::Filter => ("new", ""),
+        };
+        let demand = |(policy, condition): (Option<String>, Expr)| {
+            let policy = policy.map(|name| format!(" \"{name}\"")).unwrap_or_default();
+            let message = format!("{row} row violates row-level security policy{policy}{by} for table \"{}\"", info.name);
+            functions::required_row(condition, resolve::literal(&Datum::Text(message), Scalar::Text.into()).expr)
+        };
+        Ok(checks.into_iter().map(demand).collect())
+    }
+
+    /// Gives the columns of a new row that are generated the values that they will have.
+    fn generate(&self, info: &RelationInfo, table: &mut ScopeTable) -> Result<()> {
+        let scope = Scope { tables: vec![table.clone()] };
+        let env = Environment::new(&scope, None, None, "column generation expressions");
+        for (column, of) in table.columns.iter_mut().zip(&info.columns) {
+            let Some(text) = &of.generation else { continue };
+            let tree = parse_expression(text)?;
+            let value = self.in_definition(|| self.expression(&tree, &env))?;
+            column.value = resolve::assignment_cast(&self.cx(), value, of.ty, &of.name)?;
+        }
+        Ok(())
+    }
+
+    /// What must hold for a command, each with the name of the policy that alone demands it.
+    fn conditions(
+        &self,
+        security: &RowSecurity,
+        table: &ScopeTable,
+        info: &RelationInfo,
+        command: char,
+        purpose: Purpose,
+    ) -> Result<Vec<(Option<String>, Expr)>> {
+        if self.securing.borrow().contains(&info.oid) {
+            let message = format!("infinite recursion detected in policy for relation \"{}\"", info.name);
+            return Err(BindError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+        }
+        self.securing.borrow_mut().push(info.oid);
+        let found = self.conditions_of(security, table, info, command, purpose);
+        self.securing.borrow_mut().pop();
+        found
+    }
+
+    fn conditions_of(
+        &self,
+        security: &RowSecurity,
+        table: &ScopeTable,
+        info: &RelationInfo,
+        command: char,
+        purpose: Purpose,
+    ) -> Result<Vec<(Option<String>, Expr)>> {
+        let said = |policy: &RowPolicy| match purpose {
+            // Of rows that are to be seen USING alone speaks.
+            Purpose::Check(_, false) if command != 'r' => policy.check.clone().or_else(|| policy.using.clone()),
+            _ => policy.using.clone(),
+        };
+        let of_command = security.policies.iter().filter(|policy| policy.command == command || policy.command == '*');
+        let (mut any, mut all) = (None::<Expr>, Vec::new());
+        for policy in of_command {
+            let Some(text) = said(policy) else { continue };
+            let condition = self.policy_condition(&text, table, info, purpose)?;
+            if policy.is_permissive {
+                any = Some(match any {
+                    Some(before) => before.or(condition),
+                    None => condition,
+                });
+            } else {
+                all.push((Some(policy.name.clone()), condition));
+            }
+        }
+        // Without a permissive one nothing is allowed.
+        all.insert(0, (None, any.unwrap_or_else(|| lit(false))));
+        Ok(all)
+    }
+
+    fn policy_condition(&self, text: &Arc<ViewInfo>, table: &ScopeTable, info: &RelationInfo, purpose: Purpose) -> Result<Expr> {
+        let wrong = || BindError::unsupported("a policy of this form");
+        let parsed = parse_generated(&text.query)?.into_iter().next();
+        let Some(Syntax::Statement(tree)) = parsed.as_ref().map(|parsed| &parsed.syntax) else { return Err(wrong()) };
+        let Statement::Query(query) = tree.as_ref() else { return Err(wrong()) };
+        let SetExpr::Select(select) = query.body.as_ref() else { return Err(wrong()) };
+        let (Some(condition), [item]) = (&select.selection, select.from.as_slice()) else { return Err(wrong()) };
+        let TableFactor::Table { name, .. } = &item.relation else { return Err(wrong()) };
+        let through = self.owners.borrow().last().copied();
+        let before = self.reads_of(info.oid, through);
+        self.views.borrow_mut().push(Arc::clone(text));
+        let mut table = table.clone();
+        let bound = self.named_as_in_view(name, info, &mut table).and_then(|()| {
+            let scope = Scope { tables: vec![table] };
+            let env = Environment::new(&scope, None, None, "policy expressions");
+            let env = if purpose == Purpose::Filter { env.filtering() } else { env };
+            self.in_definition(|| self.condition(condition, &env, "POLICY"))
+        });
+        self.views.borrow_mut().pop();
+        // What a policy reads of its own table is no business of the user's privileges.
+        self.set_reads_of(info.oid, through, before);
+        bound
+    }
+
+    fn reads_of(&self, relation: Oid, through: Option<Oid>) -> Option<crate::accesses::Access> {
+        let accesses = self.accesses.borrow();
+        accesses.relations.iter().find(|known| is_read(known, relation, through)).cloned()
+    }
+
+    fn set_reads_of(&self, relation: Oid, through: Option<Oid>, reads: Option<crate::accesses::Access>) {
+        let mut accesses = self.accesses.borrow_mut();
+        let at = accesses.relations.iter().position(|known| is_read(known, relation, through));
+        match (at, reads) {
+            (Some(at), Some(reads)) => accesses.relations[at] = reads,
+            (Some(at), None) => {
+                accesses.relations.remove(at);
+            }
+            (None, _) => {}
+        }
+    }
+}
+
+/// A row of these values, under the table's name.
+fn table_of(info: &RelationInfo, values: &[TypedExpr]) -> ScopeTable {
+    let columns = info.columns.iter().zip(values).map(|(column, value)| ScopeColumn {
+        name: column.name.clone(),
+        arrow: column.ty.arrow(),
+        value: value.clone(),
+        origin: None,
+        merged: false,
+    });
+    ScopeTable { schema: Some(info.schema.clone()), name: info.name.clone(), columns: columns.collect(), ..ScopeTable::default() }
+}
+
+/// A condition that looks at the demands where it holds, one after the other.
+fn demanded(condition: Expr, demands: Vec<Expr>) -> Expr {
+    demands.into_iter().fold(condition, |holds, demand| case(std::iter::once((holds, demand)), lit(false)))
+}
+
+fn is_read(access: &crate::accesses::Access, relation: Oid, through: Option<Oid>) -> bool {
+    (access.relation, access.through, access.kind) == (relation, through, crate::accesses::AccessKind::Select)
+}

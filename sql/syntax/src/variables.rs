@@ -1,0 +1,40 @@
+//! Names that a statement may use besides those of the catalog: the variables of the program that it stands in.
+
+use std::fmt::Debug;
+
+use common::composites::RowType;
+use common::error::Report;
+use common::types::SqlType;
+
+/// What a name stands for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct NamedValue {
+    /// The parameter of the statement that has the value, from 1.
+    pub parameter: usize,
+    pub ty: SqlType,
+    pub collation: Option<common::collations::Collation>,
+}
+
+/// What a name means that is both a variable and a column.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Preference {
+    Neither,
+    Variable,
+    Column,
+}
+
+/// What given rows of a program are called in plans.
+pub fn rows_of(name: &str) -> String {
+    format!("\u{1}{name}")
+}
+
+/// The names of a program. They number the parameters that they become as they are asked for; a number once given stays.
+pub trait Names: Debug + Send + Sync {
+    /// What a name of one or several parts stands for; `$1` is a name too.
+    fn find(&self, parts: &[String]) -> Result<Option<NamedValue>, Report>;
+    /// The rows of a name that stands in FROM, if the program has some: the trigger's OLD TABLE and NEW TABLE. A plan reads them as
+    /// the binder's `GivenRows`, named by [`rows_of`].
+    fn rows(&self, name: &str) -> Option<RowType>;
+    /// What wins over what.
+    fn preference(&self) -> Preference;
+}
