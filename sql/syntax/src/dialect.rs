@@ -17,6 +17,15 @@ use crate::operator;
 /// The keyword before an array that stands for the last arguments of a call: the parser knows it as a prefix of its expression.
 pub const VARIADIC: &str = "VARIADIC";
 
+/// How deep expressions and queries may nest.
+const NESTING_MAX: usize = 120;
+
+/// Runs a grammar rule on tokens. Every parser for SQL is created here.
+pub(crate) fn with_parser<T>(tokens: Vec<TokenWithSpan>, rule: impl FnOnce(&mut Parser<'_>) -> T) -> T {
+    let dialect = PartitaDialect::of(&tokens);
+    rule(&mut Parser::new(&dialect).with_recursion_limit(NESTING_MAX).with_tokens_with_locations(tokens))
+}
+
 /// PostgreSQL's syntax.
 #[derive(Debug, Default)]
 pub(crate) struct PartitaDialect {
@@ -30,7 +39,7 @@ pub(crate) struct PartitaDialect {
 
 impl PartitaDialect {
     /// For these tokens.
-    pub(crate) fn of(tokens: &[TokenWithSpan]) -> Self {
+    fn of(tokens: &[TokenWithSpan]) -> Self {
         let (mut query_brackets, mut list_brackets) = (Vec::new(), Vec::new());
         // Of each open bracket: where it is, whether another stands before it, and whether a query begins in it.
         let mut open: Vec<(Location, bool, bool)> = Vec::new();

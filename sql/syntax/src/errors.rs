@@ -3,8 +3,9 @@
 use common::error::Report;
 use common::sqlstate::SqlState;
 use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::{Location, TokenWithSpan};
+use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 
+use crate::dialect::with_parser;
 use crate::lexer::tokenize;
 use crate::position::{at_end, near, position_of};
 
@@ -33,7 +34,7 @@ fn refused(text: &str, source: &str) -> Option<Report> {
 }
 
 /// The parser tells the place in its message only: `Expected: …, found: x at Line: 1, Column: 8`.
-pub(crate) fn syntax_error(error: ParserError, source: &str) -> Report {
+fn syntax_error(error: ParserError, source: &str) -> Report {
     let message = match error {
         ParserError::ParserError(message) if message == "conflicting or redundant options" => {
             return Report::new(SqlState::SYNTAX_ERROR, message);
@@ -68,4 +69,19 @@ pub(crate) fn syntax_error(error: ParserError, source: &str) -> Report {
 pub(crate) fn error_of(error: Option<ParserError>, parser: &Parser<'_>, source: &str) -> Report {
     let told = error.map(|error| syntax_error(error, source)).filter(|report| !report.message.starts_with("syntax error: "));
     told.unwrap_or_else(|| near(parser.peek_token_ref(), source))
+}
+
+/// Runs a grammar rule that must consume all tokens.
+pub(crate) fn parse_whole<T>(
+    tokens: Vec<TokenWithSpan>,
+    source: &str,
+    rule: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>,
+) -> Result<T, Report> {
+    with_parser(tokens, |parser| {
+        let tree = rule(parser).map_err(|error| syntax_error(error, source))?;
+        match parser.peek_token_ref() {
+            next if next.token == Token::EOF => Ok(tree),
+            next => Err(near(next, source)),
+        }
+    })
 }

@@ -6,7 +6,7 @@
 //!
 //! | module | subject |
 //! | --- | --- |
-//! | [`parse`] | the entry points; runs the four stages below |
+//! | [`parse`] | the entry points; runs the next four modules in order |
 //! | [`lexer`] | text to tokens |
 //! | `validate` | rejects what PostgreSQL rejects |
 //! | [`rewrite`] | token rewrites for syntax that `sqlparser` lacks |
@@ -14,6 +14,7 @@
 //! | [`dialect`], [`operator`], [`sequence_options`] | our hooks into `sqlparser`'s expression and column parsers |
 //! | [`embedded`] | reads expressions that a rewrite has embedded in a name |
 //! | [`ident`], [`built_in_types`], [`output_name`] | what identifiers, type names and unlabelled output columns mean without a catalog |
+//! | [`outline`] | searches a text by word, to position errors that have lost their tree |
 //! | [`references`] | finds references by oid in stored definitions |
 //! | [`literals`] | replaces literals by parameters, for the statement cache |
 //! | [`variables`] | the variables of the routine that a statement is part of |
@@ -29,6 +30,7 @@ pub mod ident;
 pub mod lexer;
 pub mod literals;
 pub mod operator;
+pub mod outline;
 pub mod output_name;
 pub mod parse;
 pub mod position;

@@ -1,40 +1,36 @@
-//! Text to syntax trees, with PostgreSQL's syntax errors.
+//! The entry points: text to syntax trees, with PostgreSQL's syntax errors.
 //!
-//! A text is tokenised once and cut at its semicolons; each piece is held against the grammar ([`crate::validate::grammar`]) and parsed for itself. What `sqlparser` does not know is taken out of the
-//! token list before: the partition clause of Partita ([`crate::statement::partition_clause`]).
+//! Every text passes the same stages, so that an expression or a query has one syntax wherever it appears:
 //!
-//! [`parse_statements`] and [`parse_type`] are for what a client has written. Only [`parse_generated`] and [`parse_expression`], which are for stored
-//! definitions and printed trees, accept the markers of [`crate::lexer::markers`].
+//! 1. The [`crate::lexer`] produces tokens, which are split at semicolons. A query or DML statement is checked against PostgreSQL's grammar.
+//! 2. The token rewrites run ([`crate::rewrite`]): on the whole statement, or on its expressions if they would misread the rest.
+//! 3. `sqlparser`, or one of our parsers ([`crate::statement`]), builds the tree.
+//! 4. `finish` expands SEARCH and CYCLE, and rejects the syntax of other databases.
+//!
+//! [`parse_statements`] and [`parse_type`] are for a client's text. [`parse_generated`], [`parse_expression`] and [`parse_query`] are for stored
+//! definitions and printed trees, and accept markers. The rewrites must therefore leave the meaning of their own output unchanged.
 
 mod expand;
+mod finish;
 
 use std::sync::Arc;
 
 use common::error::Report;
 use common::sqlstate::SqlState;
-use sqlparser::ast::{DataType, Expr, Query, Statement};
+use sqlparser::ast::{DataType, Expr, Query, Statement, VisitMut};
+use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 
-use crate::dialect::PartitaDialect;
-use crate::errors::{error_of, syntax_error};
+use crate::dialect::with_parser;
+use crate::errors::{error_of, parse_whole};
 use crate::lexer::markers;
 use crate::lexer::{refuse_neighbours, tokenize, tokens_and_notices};
-use crate::position::{Places, char_position, near};
+use crate::parse::finish::Finisher;
+use crate::position::{Places, char_position};
 use crate::rewrite;
 use crate::rewrite::atomic_bodies;
-use crate::rewrite::conflict_target;
 use crate::rewrite::create_table;
-use crate::rewrite::create_view;
-use crate::rewrite::domain;
-use crate::rewrite::fetch;
-use crate::rewrite::foreign_key;
-use crate::rewrite::inheritance;
-use crate::rewrite::insert;
-use crate::rewrite::row_lock;
-use crate::rewrite::search_cycle;
-use crate::rewrite::spellings;
-use crate::rewrite::subscript_targets;
 use crate::statement::copy::{self, CopyClauses};
 use crate::statement::cursor::{self, CursorStatement};
 use crate::statement::database::{self, DatabaseStatement};
@@ -45,14 +41,11 @@ use crate::statement::role;
 use crate::statement::routine::{self, RoutineStatement};
 use crate::statement::statistics;
 use crate::statement::transaction::{self, TwoPhase};
+use crate::tokens::{is_keyword, parenthesized, significant};
 use crate::validate::grammar;
 use crate::validate::nesting;
 use crate::validate::other_dialects;
-use crate::validate::reserved_names::refuse_reserved_names;
 use crate::variables::Names;
-
-/// How deep expressions and queries may nest.
-const NESTING_MAX: usize = 120;
 
 /// What a piece of text is.
 #[derive(Clone, Debug)]
@@ -96,9 +89,13 @@ pub struct ParsedStatement {
 impl ParsedStatement {
     /// The empty statement.
     pub fn empty() -> Self {
+        Self::of_text("".into(), "".into())
+    }
+
+    fn of_text(text: Arc<str>, source: Arc<str>) -> Self {
         Self {
-            text: "".into(),
-            source: "".into(),
+            text,
+            source,
             syntax: Syntax::Empty,
             partitioning: None,
             deferrable: None,
@@ -184,8 +181,9 @@ fn statements_of(text: &str, is_from_client: bool) -> Result<Vec<ParsedStatement
         if is_from_client {
             markers::check(&mut piece, text)?;
         }
-        markers::make_printable(&mut piece);
-        statements.push(parse_piece(piece, own.into(), &source).map_err(|error| at_semicolon(error, &source, end))?);
+        let mut parsed = ParsedStatement::of_text(own.into(), Arc::clone(&source));
+        parsed.parse(piece, end).map_err(|error| at_semicolon(error, &source, end))?;
+        statements.push(parsed);
     }
     if let Some(first) = statements.first_mut().filter(|_| !notices.is_empty()) {
         first.notices = notices.into();
@@ -205,15 +203,7 @@ fn at_semicolon(error: Report, source: &str, end: usize) -> Report {
 
 /// Parses one expression that the server has stored or printed.
 pub fn parse_expression(text: &str) -> Result<Expr, Report> {
-    let mut tokens = tokenize(text)?;
-    markers::make_printable(&mut tokens);
-    let dialect = PartitaDialect::default();
-    let mut parser = Parser::new(&dialect).with_recursion_limit(NESTING_MAX).with_tokens_with_locations(tokens);
-    let expr = parser.parse_expr().map_err(|e| syntax_error(e, text))?;
-    match parser.peek_token().token {
-        Token::EOF => Ok(expr),
-        _ => Err(near(&parser.peek_token(), text)),
-    }
+    parse_fragment(text, |parser| parser.parse_expr())
 }
 
 /// Parses the name of a type.
@@ -221,98 +211,87 @@ pub fn parse_type(text: &str) -> Result<DataType, Report> {
     let mut tokens = tokenize(text)?;
     markers::check(&mut tokens, text)?;
     nesting::refuse_long_type(&tokens)?;
-    spellings::normalise(&mut tokens)?;
+    rewrite::everywhere(&mut tokens)?;
     parse_whole(tokens, text, |parser| parser.parse_data_type())
 }
 
-/// Parses one query by itself.
+/// Parses one query that the server has printed.
 pub fn parse_query(text: &str) -> Result<Query, Report> {
-    let dialect = PartitaDialect::default();
-    let mut parser = Parser::new(&dialect).with_recursion_limit(NESTING_MAX).with_tokens_with_locations(tokenize(text)?);
-    parser.parse_query().map(|query| *query).map_err(|e| syntax_error(e, text))
+    parse_fragment(text, |parser| parser.parse_query().map(|query| *query))
 }
 
-fn parse_piece(mut tokens: Vec<TokenWithSpan>, text: Arc<str>, source: &Arc<str>) -> Result<ParsedStatement, Report> {
-    spellings::normalise(&mut tokens)?;
-    let deferrable = transaction::take_deferrable(&mut tokens);
-    let copy = copy::take(&mut tokens, source)?.map(Arc::new);
-    let parsed = |syntax, partitioning| {
-        let (text, source, copy) = (Arc::clone(&text), Arc::clone(source), copy.clone());
-        let notices = Arc::default();
-        ParsedStatement { text, source, syntax, partitioning, deferrable, names: None, is_own: false, copy, maintenance: None, notices }
-    };
-    if role::begins(&tokens) {
-        let statement = Box::new(parse_whole(tokens, source, role::parse)?);
-        return Ok(parsed(Syntax::Object(Arc::new(ObjectStatement::Role(statement))), None));
-    }
-    if statistics::begins(&tokens) {
-        let statement = Box::new(parse_whole(tokens, source, statistics::parse)?);
-        return Ok(parsed(Syntax::Object(Arc::new(ObjectStatement::Statistics(statement))), None));
-    }
-    if routine::begins(&tokens) {
-        return Ok(parsed(Syntax::Routine(Arc::new(parse_whole(tokens, source, routine::parse)?)), None));
-    }
-    if maintenance::begins(&tokens) {
-        let statement = parse_whole(tokens, source, maintenance::parse)?;
-        let tagged = parsed(Syntax::Maintenance(statement.tag()), None);
-        return Ok(ParsedStatement { maintenance: Some(Arc::new(statement)), ..tagged });
-    }
-    if let Some(statement) = transaction::two_phase(&tokens) {
-        return Ok(parsed(Syntax::TwoPhase(statement), None));
-    }
-    if database::begins(&tokens) {
-        let statement = parse_whole(tokens, source, |parser| database::parse(parser, source))?;
-        return Ok(parsed(Syntax::Database(Arc::new(statement)), None));
-    }
-    other_dialects::refuse_tokens(&tokens, source)?;
-    let begins = tokens.first().map_or(Location::empty(), |token| token.span.start);
-    row_lock::normalise(&mut tokens);
-    insert::bracketed_source(&mut tokens);
-    subscript_targets::normalise(&mut tokens, source);
-    domain::normalise(&mut tokens);
-    inheritance::normalise(&mut tokens);
-    rewrite::apply(&mut tokens)?;
-    insert::overriding(&mut tokens);
-    conflict_target::normalise(&mut tokens);
-    fetch::normalise(&mut tokens);
-    create_view::normalise(&mut tokens);
-    create_table::normalise(&mut tokens);
-    foreign_key::normalise(&mut tokens);
-    search_cycle::normalise(&mut tokens);
-    cursor::normalise(&mut tokens);
-    if cursor::begins(&tokens) {
-        return Ok(parsed(Syntax::Cursor(Arc::new(parse_whole(tokens, source, cursor::parse)?)), None));
-    }
-    if object::begins(&tokens) {
-        return Ok(parsed(Syntax::Object(Arc::new(parse_whole(tokens, source, object::parse)?)), None));
-    }
-    let clause = partition_clause::take(&mut tokens, source)?;
-    let dialect = PartitaDialect::of(&tokens);
-    let mut parser = Parser::new(&dialect).with_recursion_limit(NESTING_MAX).with_tokens_with_locations(tokens);
-    let mut statement = match parser.parse_statement() {
-        Ok(statement) if parser.peek_token_ref().token == Token::EOF => create_table::into_table(statement),
-        ended => return Err(error_of(ended.err(), &parser, source)),
-    };
-    expand::expand(&mut statement)?;
-    other_dialects::refuse(&statement, begins, source)?;
-    refuse_reserved_names(&statement, source)?;
-    role::refuse_reserved_owner(&statement, source)?;
-    Ok(parsed(Syntax::Statement(Arc::new(statement)), clause.map(Arc::new)))
+/// Parses a part of a statement. It was validated with that statement, perhaps by an earlier release, and must not be rejected now.
+fn parse_fragment<T: VisitMut>(text: &str, rule: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>) -> Result<T, Report> {
+    let mut tokens = tokenize(text)?;
+    rewrite::everywhere(&mut tokens)?;
+    let all = 0..tokens.len();
+    rewrite::expressions(&mut tokens, [all], text);
+    let mut tree = parse_whole(tokens, text, rule)?;
+    expand::expand(&mut tree)?;
+    Ok(tree)
 }
 
-/// Parses a statement that the parser does not know.
-fn parse_whole<T>(
-    tokens: Vec<TokenWithSpan>,
-    source: &str,
-    parse: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>,
-) -> Result<T, Report> {
-    let dialect = PartitaDialect::of(&tokens);
-    let mut parser = Parser::new(&dialect).with_recursion_limit(NESTING_MAX).with_tokens_with_locations(tokens);
-    let statement = parse(&mut parser).map_err(|e| syntax_error(e, source))?;
-    match parser.peek_token() {
-        next if next.token == Token::EOF => Ok(statement),
-        next => Err(near(&next, source)),
+impl ParsedStatement {
+    /// Fills in the statement from its tokens. It ends at the offset `end` of the source.
+    fn parse(&mut self, mut tokens: Vec<TokenWithSpan>, end: usize) -> Result<(), Report> {
+        let source: &str = &self.source;
+        let finish = Finisher { source, start: tokens.first().map_or(Location::empty(), |token| token.span.start) };
+        let object = |mut statement| finish.object(&mut statement).map(|()| Syntax::Object(Arc::new(statement)));
+        rewrite::everywhere(&mut tokens)?;
+        self.deferrable = transaction::take_deferrable(&mut tokens);
+        self.copy = copy::take(&mut tokens, source)?.map(Arc::new);
+        self.syntax = if role::begins(&tokens) {
+            let conditions = if is_policy(&tokens) { parenthesized(&tokens) } else { Vec::new() };
+            rewrite::expressions(&mut tokens, conditions, source);
+            object(ObjectStatement::Role(Box::new(parse_whole(tokens, source, role::parse)?)))?
+        } else if statistics::begins(&tokens) {
+            let lists = parenthesized(&tokens);
+            rewrite::expressions(&mut tokens, lists, source);
+            object(ObjectStatement::Statistics(Box::new(parse_whole(tokens, source, statistics::parse)?)))?
+        } else if routine::begins(&tokens) {
+            let expressions = routine::expressions(&tokens);
+            rewrite::expressions(&mut tokens, expressions, source);
+            let mut statement = parse_whole(tokens, source, |parser| routine::parse(parser, &source[..end]))?;
+            finish.routine(&mut statement)?;
+            Syntax::Routine(Arc::new(statement))
+        } else if maintenance::begins(&tokens) {
+            let statement = parse_whole(tokens, source, maintenance::parse)?;
+            Syntax::Maintenance(self.maintenance.insert(Arc::new(statement)).tag())
+        } else if let Some(statement) = transaction::two_phase(&tokens) {
+            Syntax::TwoPhase(statement)
+        } else if database::begins(&tokens) {
+            Syntax::Database(Arc::new(parse_whole(tokens, source, |parser| database::parse(parser, source))?))
+        } else {
+            other_dialects::refuse_tokens(&tokens, source)?;
+            rewrite::statement(&mut tokens, source);
+            if cursor::begins(&tokens) {
+                let mut statement = parse_whole(tokens, source, cursor::parse)?;
+                finish.cursor(&mut statement)?;
+                Syntax::Cursor(Arc::new(statement))
+            } else if object::begins(&tokens) {
+                object(parse_whole(tokens, source, object::parse)?)?
+            } else {
+                self.partitioning = partition_clause::take(&mut tokens, source)?.map(Arc::new);
+                Syntax::Statement(Arc::new(sqlparser_statement(tokens, &finish)?))
+            }
+        };
+        Ok(())
     }
+}
+
+fn is_policy(tokens: &[TokenWithSpan]) -> bool {
+    significant(tokens).nth(1).is_some_and(|(_, kind)| is_keyword(kind, Keyword::POLICY))
+}
+
+/// Parses a statement for which `sqlparser` has a grammar.
+fn sqlparser_statement(tokens: Vec<TokenWithSpan>, finish: &Finisher<'_>) -> Result<Statement, Report> {
+    let mut statement = with_parser(tokens, |parser| match parser.parse_statement() {
+        Ok(statement) if parser.peek_token_ref().token == Token::EOF => Ok(create_table::into_table(statement)),
+        ended => Err(error_of(ended.err(), parser, finish.source)),
+    })?;
+    finish.tree(&mut statement)?;
+    role::refuse_reserved_owner(&statement, finish.source)?;
+    Ok(statement)
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ pub(crate) mod atomic_bodies;
 pub(crate) mod conflict_target;
 pub mod create_table;
 pub mod create_view;
+pub mod current_of;
 pub mod domain;
 pub(crate) mod fetch;
 pub mod foreign_key;
@@ -22,14 +23,28 @@ pub(crate) mod spellings;
 pub(crate) mod subscript_targets;
 pub mod table_sample;
 
+use std::ops::Range;
+
 use common::error::Report;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
 
+use crate::lexer::markers;
 use crate::tokens::{is_keyword, significant};
 
-/// All of them, on the tokens of one statement.
-pub(crate) fn apply(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> {
+/// The first stage, for all tokens of any text: synonyms and storable strings.
+pub(crate) fn everywhere(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> {
+    markers::make_printable(tokens);
+    spellings::normalise(tokens)
+}
+
+/// The second stage, for a whole statement. The order matters: a later rewrite sees the output of the earlier ones.
+pub(crate) fn statement(tokens: &mut Vec<TokenWithSpan>, source: &str) {
+    row_lock::normalise(tokens);
+    insert::bracketed_source(tokens);
+    subscript_targets::normalise(tokens, source);
+    domain::normalise(tokens);
+    inheritance::normalise(tokens);
     role_settings(tokens);
     concurrent_drops(tokens);
     executed_tables(tokens);
@@ -48,7 +63,33 @@ pub(crate) fn apply(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> {
     value_stars(tokens);
     frame_distances(tokens);
     nameless_definitions(tokens);
-    Ok(())
+    insert::overriding(tokens);
+    conflict_target::normalise(tokens);
+    fetch::normalise(tokens);
+    create_view::normalise(tokens);
+    create_table::normalise(tokens);
+    foreign_key::normalise(tokens);
+    search_cycle::normalise(tokens);
+    current_of::normalise(tokens);
+}
+
+/// The second stage, for ascending ranges of tokens that are expressions or lists of them. Each is rewritten as the statement `SELECT (…)`.
+///
+/// The other tokens stay as they are. The rewrites would misread those of some statements: `FOR UPDATE` in CREATE POLICY is no locking clause.
+pub(crate) fn expressions(
+    tokens: &mut Vec<TokenWithSpan>,
+    ranges: impl IntoIterator<Item = Range<usize>, IntoIter: DoubleEndedIterator>,
+    source: &str,
+) {
+    for range in ranges.into_iter().rev() {
+        let head = [Token::make_keyword("SELECT"), Token::LParen].map(TokenWithSpan::wrap);
+        let skipped = head.len();
+        let mut query: Vec<_> = head.into_iter().chain(tokens[range.clone()].iter().cloned()).collect();
+        query.push(TokenWithSpan::wrap(Token::RParen));
+        statement(&mut query, source);
+        query.pop();
+        tokens.splice(range, query.into_iter().skip(skipped));
+    }
 }
 
 /// `SET ROLE TO name`, as any setting is set, and SET LOCAL SESSION AUTHORIZATION.
@@ -220,7 +261,17 @@ fn table_commands(tokens: &mut Vec<TokenWithSpan>) {
         matches!(first, Some(Keyword::TABLE | Keyword::SELECT | Keyword::WITH | Keyword::VALUES | Keyword::INSERT | Keyword::MERGE));
     let holds_query = matches!(
         first,
-        Some(Keyword::EXPLAIN | Keyword::CREATE | Keyword::COPY | Keyword::PREPARE | Keyword::DECLARE | Keyword::UPDATE | Keyword::DELETE)
+        Some(
+            Keyword::EXPLAIN
+                | Keyword::CREATE
+                | Keyword::ALTER
+                | Keyword::EXECUTE
+                | Keyword::COPY
+                | Keyword::PREPARE
+                | Keyword::DECLARE
+                | Keyword::UPDATE
+                | Keyword::DELETE
+        )
     );
     if !is_query && !holds_query {
         return;
@@ -249,6 +300,9 @@ fn table_commands(tokens: &mut Vec<TokenWithSpan>) {
             }
         };
         is_query |= keyword(&token) == Keyword::INTO && before.as_ref().is_some_and(|word| keyword(word) == Keyword::INSERT);
+        // These clauses end with a name, and the query that follows may be a TABLE. An element of CREATE SCHEMA ends the query.
+        is_query |= before == Some(Token::RParen) && matches!(keyword(&token), Keyword::SEARCH | Keyword::CYCLE);
+        is_query &= !(holds_query && matches!(keyword(&token), Keyword::CREATE | Keyword::GRANT));
         if begins && keyword(&token) == Keyword::TABLE {
             let span = tokens[at].span;
             let blank = Token::Whitespace(Whitespace::Space);
@@ -414,7 +468,7 @@ fn row_values(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// `x ISNULL` is said as `x IS NULL`. The word names nothing unless it is quoted or stands behind AS or a point.
+/// `x ISNULL` is said as `x IS NULL`. The word names nothing unless it is quoted, is called, or follows AS or a dot.
 fn is_null_words(tokens: &mut Vec<TokenWithSpan>) {
     for at in (0..tokens.len()).rev() {
         let is_word =
@@ -425,7 +479,8 @@ fn is_null_words(tokens: &mut Vec<TokenWithSpan>) {
             Token::RParen | Token::RBracket | Token::Number(..) | Token::SingleQuotedString(_) | Token::Placeholder(_) => true,
             _ => false,
         });
-        if is_word && ends_value {
+        let is_call = significant(&tokens[at + 1..]).next().is_some_and(|(_, next)| next.token == Token::LParen);
+        if is_word && ends_value && !is_call {
             let span = tokens[at].span;
             let words = [Token::make_keyword("IS"), Token::Whitespace(Whitespace::Space), Token::make_keyword("NULL")];
             tokens.splice(at..=at, words.map(|token| TokenWithSpan { token, span }));

@@ -1,5 +1,7 @@
 //! Helpers for reading tokens: in a list, through a [`Cursor`], or through `sqlparser`'s `Parser`.
 
+use std::ops::Range;
+
 use common::error::Report;
 use sqlparser::ast::{Ident, ObjectName};
 use sqlparser::keywords::Keyword;
@@ -11,6 +13,20 @@ use crate::position::{near, position_of};
 /// The tokens that are no blanks, with their places.
 pub(crate) fn significant(tokens: &[TokenWithSpan]) -> impl Iterator<Item = (usize, &TokenWithSpan)> {
     tokens.iter().enumerate().filter(|(_, t)| !matches!(t.token, Token::Whitespace(_)))
+}
+
+/// The contents of each outermost pair of parentheses. An unclosed one extends to the end.
+pub(crate) fn parenthesized(tokens: &[TokenWithSpan]) -> Vec<Range<usize>> {
+    let (mut ranges, mut depth) = (Vec::<Range<usize>>::new(), 0_usize);
+    for (at, token) in tokens.iter().enumerate() {
+        match (&token.token, depth, ranges.last_mut()) {
+            (Token::LParen, 0, _) => ranges.push(at + 1..tokens.len()),
+            (Token::RParen, 1, Some(range)) => range.end = at,
+            _ => {}
+        }
+        depth = (depth + usize::from(token.token == Token::LParen)).saturating_sub(usize::from(token.token == Token::RParen));
+    }
+    ranges
 }
 
 /// A text that is read as that token again.

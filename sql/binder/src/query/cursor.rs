@@ -4,7 +4,8 @@ use common::sqlstate::SqlState;
 use common::types::Scalar;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{Expr as Tree, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Query, SetExpr, Value};
-use syntax::statement::cursor::{CURRENT_OF, CursorStatement, DeclareCursor};
+use syntax::rewrite::current_of::CURRENT_OF;
+use syntax::statement::cursor::{CursorStatement, DeclareCursor};
 
 use crate::bound::{BoundCursor, BoundDeclare, BoundParts, BoundQuery, BoundStatement};
 use crate::context::Binder;

@@ -7,8 +7,8 @@ use std::ops::ControlFlow;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use sqlparser::ast::{
-    Cte, ExceptSelectItem, Expr, Ident, Query, Select, SelectItem, SetExpr, SetOperator, SetQuantifier, Statement, TableAliasColumnDef,
-    TableFactor, VisitMut, VisitorMut,
+    Cte, ExceptSelectItem, Expr, Ident, Query, Select, SelectItem, SetExpr, SetOperator, SetQuantifier, TableAliasColumnDef, TableFactor,
+    VisitMut, VisitorMut,
 };
 
 use crate::ident::ident_name;
@@ -17,7 +17,7 @@ use crate::parse::parse_query;
 use crate::rewrite::search_cycle::{MARK, NEXT};
 
 /// Writes out the queries that have such clauses.
-pub(crate) fn expand(statement: &mut Statement) -> Result<(), Report> {
+pub(crate) fn expand(tree: &mut impl VisitMut) -> Result<(), Report> {
     struct Expander;
     impl VisitorMut for Expander {
         type Break = Report;
@@ -38,7 +38,7 @@ pub(crate) fn expand(statement: &mut Statement) -> Result<(), Report> {
             ControlFlow::Continue(())
         }
     }
-    match statement.visit(&mut Expander) {
+    match tree.visit(&mut Expander) {
         ControlFlow::Break(report) => Err(report),
         ControlFlow::Continue(()) => Ok(()),
     }

@@ -7,7 +7,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::ident::ONLY;
-use crate::tokens::is_keyword;
+use crate::tokens::{is_keyword, parenthesized};
 
 /// What a table's name stands behind, beside lists of tables.
 const NAMED_BEHIND: [Keyword; 4] = [Keyword::JOIN, Keyword::UPDATE, Keyword::INTO, Keyword::TABLE];
@@ -20,7 +20,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
     }
     let significant: Vec<usize> = (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
     let first = significant.first().map(|at| &tokens[*at]);
-    // The parser reads ONLY in these.
+    // The parser reads ONLY in these, but not in their subqueries.
     let is_known =
         first.is_some_and(|first| [Keyword::ALTER, Keyword::TRUNCATE, Keyword::LOCK].iter().any(|word| is_keyword(first, *word)));
     let mut edits: Vec<(usize, Edit)> = Vec::new();
@@ -34,7 +34,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) {
                 edits.extend([(significant[name], Edit::Remove), (*close, Edit::Remove)]);
                 name += 1;
             }
-            if !is_known {
+            if !is_known || parenthesized(tokens).iter().any(|inside| inside.contains(&significant[at])) {
                 edits.push((significant[at], Edit::Only));
             }
         }

@@ -8,9 +8,9 @@ use sqlparser::ast::{
 };
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::{Token, Tokenizer};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::dialect::PartitaDialect;
+use crate::dialect::with_parser;
 use crate::sequence_options::{self, SequenceOptions};
 use crate::statement::object::{ObjectKind, ObjectStatement};
 use crate::statement::role::{RoleName, role_name};
@@ -230,17 +230,18 @@ fn plain(operation: AlterTableOperation) -> TableAction {
 
 /// FOR VALUES …, which the parser reads in CREATE TABLE alone: the rest is read as the end of one.
 fn partition_bound(parser: &mut Parser<'_>) -> Parsed<ForValues> {
-    let dialect = PartitaDialect::default();
-    let mut tokens = Tokenizer::new(&dialect, "CREATE TABLE a PARTITION OF b ").tokenize_with_location()?;
+    let head = ["CREATE", "TABLE", "a", "PARTITION", "OF", "b"];
+    let mut tokens: Vec<_> = head.into_iter().map(|word| TokenWithSpan::wrap(Token::make_keyword(word))).collect();
     while parser.peek_token_ref().token != Token::EOF {
         tokens.push(parser.next_token());
     }
-    let mut whole = Parser::new(&dialect).with_tokens_with_locations(tokens);
-    let Statement::CreateTable(create) = whole.parse_statement()? else { return whole.expected("a bound", whole.peek_token()) };
-    match create.for_values {
-        Some(bound) if whole.peek_token_ref().token == Token::EOF => Ok(bound),
-        _ => whole.expected("the end of the statement", whole.peek_token()),
-    }
+    with_parser(tokens, |whole| {
+        let Statement::CreateTable(create) = whole.parse_statement()? else { return whole.expected("a bound", whole.peek_token()) };
+        match create.for_values {
+            Some(bound) if whole.peek_token_ref().token == Token::EOF => Ok(bound),
+            _ => whole.expected("the end of the statement", whole.peek_token()),
+        }
+    })
 }
 
 /// An action that may stand beside others.

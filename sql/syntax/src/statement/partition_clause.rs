@@ -17,12 +17,14 @@ use common::sqlstate::SqlState;
 use sqlparser::ast::{Expr, Spanned};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
-use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::dialect::PartitaDialect;
-use crate::errors::syntax_error;
+use crate::errors::parse_whole;
+use crate::lexer::markers;
+use crate::lexer::tokenize;
 use crate::position::{near, position_of};
-use crate::tokens::{Cursor, is_keyword, significant};
+use crate::rewrite;
+use crate::tokens::{Cursor, is_keyword, parenthesized, significant};
 
 /// How the clause says that a relation is cut.
 #[derive(Clone, Debug, PartialEq)]
@@ -105,11 +107,15 @@ pub fn parse_splits(text: &str) -> Result<Vec<Vec<SplitValue>>, Report> {
 }
 
 fn parse_all<T>(text: &str, parse: impl FnOnce(&mut Cursor<'_>) -> Result<T, Report>) -> Result<T, Report> {
-    let tokens = Tokenizer::new(&PartitaDialect::default(), text).tokenize_with_location().map_err(|e| syntax_error(e.into(), text))?;
+    let mut tokens = tokenize(text)?;
     // A control character in a name could be a reference by oid, which only stored definitions may have.
     if let Some(token) = tokens.iter().find(|token| matches!(&token.token, Token::Word(word) if word.value.contains(REFERENCE))) {
         return Err(near(token, text));
     }
+    markers::check(&mut tokens, text)?;
+    rewrite::everywhere(&mut tokens)?;
+    let lists = parenthesized(&tokens);
+    rewrite::expressions(&mut tokens, lists, text);
     let mut cursor = Cursor { tokens: &tokens, at: 0, source: text };
     let parsed = parse(&mut cursor)?;
     cursor.peek().map_or(Ok(parsed), |rest| Err(near(rest, text)))
@@ -171,12 +177,7 @@ fn splits(cursor: &mut Cursor<'_>) -> Result<Vec<Vec<SplitValue>>, Report> {
     if significant(&tokens).next().is_none() {
         return Err(cursor.error_before());
     }
-    let dialect = PartitaDialect::default();
-    let mut parser = Parser::new(&dialect).with_tokens_with_locations(tokens);
-    let lists = parser.parse_comma_separated(Parser::parse_expr).map_err(|e| syntax_error(e, cursor.source))?;
-    if parser.peek_token_ref().token != Token::EOF {
-        return Err(near(&parser.peek_token(), cursor.source));
-    }
+    let lists = parse_whole(tokens, cursor.source, |parser| parser.parse_comma_separated(Parser::parse_expr))?;
     let placed = |value: Expr| SplitValue { position: position_of(value.span().start, cursor.source), value };
     let values = |list| match list {
         Expr::Tuple(values) => values.into_iter().map(placed).collect(),

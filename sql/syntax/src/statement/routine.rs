@@ -1,14 +1,17 @@
 //! Functions and procedures: CREATE, ALTER, DROP and COMMENT ON; CALL; and DO, code that runs once.
 
+use std::ops::Range;
+
 use sqlparser::ast::{DataType, Expr, Function, Ident, ObjectName};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::ident::ident_name;
+use crate::position::offset_of;
 use crate::statement::aggregate::{self, CreateAggregate};
 use crate::statement::operator_and_cast::{self, CastStatement, OperatorStatement};
-use crate::tokens::accepts;
+use crate::tokens::{accepts, is_keyword, parenthesized, significant};
 
 /// A statement about code.
 #[derive(Clone, PartialEq, Debug)]
@@ -137,8 +140,33 @@ pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
     }
 }
 
-/// Parses it.
-pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<RoutineStatement> {
+/// The ranges of tokens that are expressions: the arguments of CALL, the defaults of parameters, and the body after RETURN.
+pub(crate) fn expressions(tokens: &[TokenWithSpan]) -> Vec<Range<usize>> {
+    let lists = parenthesized(tokens);
+    if significant(tokens).next().is_some_and(|(_, first)| is_keyword(first, Keyword::CALL)) {
+        return lists;
+    }
+    let Some(parameters) = lists.first() else { return Vec::new() };
+    let (mut ranges, mut default, mut depth) = (Vec::new(), None, 0_usize);
+    for at in parameters.clone() {
+        match &tokens[at].token {
+            Token::LParen | Token::LBracket => depth += 1,
+            Token::RParen | Token::RBracket => depth = depth.saturating_sub(1),
+            Token::Comma if depth == 0 => ranges.extend(default.take().map(|start| start..at)),
+            Token::Eq | Token::Assignment => default = default.or(Some(at + 1)),
+            _ if is_keyword(&tokens[at], Keyword::DEFAULT) => default = default.or(Some(at + 1)),
+            _ => {}
+        }
+    }
+    ranges.extend(default.map(|start| start..parameters.end));
+    let is_outside = |at: &usize| !lists.iter().any(|list| list.contains(at));
+    let body = (parameters.end..tokens.len()).find(|at| is_keyword(&tokens[*at], Keyword::RETURN) && is_outside(at));
+    ranges.extend(body.map(|at| at + 1..tokens.len()));
+    ranges
+}
+
+/// Parses it. `source` is the text up to the end of the statement.
+pub(crate) fn parse(parser: &mut Parser<'_>, source: &str) -> Parsed<RoutineStatement> {
     if parser.parse_keyword(Keyword::DO) {
         return inline_code(parser);
     }
@@ -159,7 +187,7 @@ pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<RoutineStatement> {
             let create = aggregate::parse(parser, or_replace)?;
             return Ok(RoutineStatement::CreateAggregate(Box::new(create)));
         }
-        return create(parser, or_replace, kind == RoutineWord::Procedure).map(|create| RoutineStatement::Create(Box::new(create)));
+        return create(parser, or_replace, kind == RoutineWord::Procedure, source).map(|create| RoutineStatement::Create(Box::new(create)));
     }
     if parser.parse_keyword(Keyword::DROP) {
         let kind = kind(parser)?;
@@ -186,7 +214,7 @@ pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<RoutineStatement> {
         parser.parse_identifier()?;
         RoutineChange::Owner
     } else {
-        let options = options(parser)?;
+        let options = options(parser, source)?;
         let _ = accepts(parser, "restrict");
         RoutineChange::Options(options)
     };
@@ -329,7 +357,7 @@ fn ends_type(token: &Token) -> bool {
     }
 }
 
-fn create(parser: &mut Parser<'_>, or_replace: bool, is_procedure: bool) -> Parsed<CreateRoutine> {
+fn create(parser: &mut Parser<'_>, or_replace: bool, is_procedure: bool, source: &str) -> Parsed<CreateRoutine> {
     let name = parser.parse_object_name(false)?;
     let arguments = arguments(parser)?;
     let mut returns = None;
@@ -341,18 +369,28 @@ fn create(parser: &mut Parser<'_>, or_replace: bool, is_procedure: bool) -> Pars
             ReturnsSyntax::Type { ty: parser.parse_data_type()?, is_set }
         });
     }
-    Ok(CreateRoutine { or_replace, is_procedure, name, arguments, returns, options: options(parser)? })
+    Ok(CreateRoutine { or_replace, is_procedure, name, arguments, returns, options: options(parser, source)? })
 }
 
-fn options(parser: &mut Parser<'_>) -> Parsed<Vec<RoutineOption>> {
+fn options(parser: &mut Parser<'_>, source: &str) -> Parsed<Vec<RoutineOption>> {
     let mut options = Vec::new();
-    while let Some(option) = option(parser)? {
+    while let Some(option) = option(parser, source)? {
         options.push(option);
     }
     Ok(options)
 }
 
-fn option(parser: &mut Parser<'_>) -> Parsed<Option<RoutineOption>> {
+/// The expression after RETURN, which ends the statement, as the text of a body. A body is parsed as a client's text, so it must not contain markers.
+fn returned(parser: &mut Parser<'_>, source: &str) -> Parsed<String> {
+    let start = offset_of(parser.get_current_token().span.end, source).unwrap_or(source.len());
+    parser.parse_expr()?;
+    if parser.peek_token_ref().token != Token::EOF {
+        return parser.expected("the end of the statement", parser.peek_token());
+    }
+    Ok(format!("SELECT {}", source[start..].trim_start()))
+}
+
+fn option(parser: &mut Parser<'_>, source: &str) -> Parsed<Option<RoutineOption>> {
     if parser.parse_keyword(Keyword::LANGUAGE) {
         return Ok(Some(RoutineOption::Language(language(parser)?)));
     }
@@ -360,7 +398,7 @@ fn option(parser: &mut Parser<'_>) -> Parsed<Option<RoutineOption>> {
         return Ok(Some(RoutineOption::Body(required_string(parser)?)));
     }
     if parser.parse_keyword(Keyword::RETURN) {
-        return Ok(Some(RoutineOption::Body(format!("SELECT {}", parser.parse_expr()?))));
+        return Ok(Some(RoutineOption::Body(returned(parser, source)?)));
     }
     let simple = [
         ("immutable", RoutineOption::Volatility('i')),

@@ -32,9 +32,9 @@ impl Place {
     }
 }
 
-/// Refuses a statement, which begins at a place of the source, that PostgreSQL has no syntax for.
-pub(crate) fn refuse(statement: &Statement, begins: Location, source: &str) -> Result<(), Report> {
-    let ControlFlow::Break(place) = statement.visit(&mut Refusal) else { return Ok(()) };
+/// Rejects a tree that PostgreSQL has no syntax for. Its statement starts at `begins` in the source.
+pub(crate) fn refuse(tree: &impl Visit, begins: Location, source: &str) -> Result<(), Report> {
+    let ControlFlow::Break(place) = tree.visit(&mut Refusal) else { return Ok(()) };
     let tokens = tokenize(source)?;
     let is_own = |token: &&TokenWithSpan| !matches!(token.token, Token::Whitespace(_)) && token.span.start >= begins;
     let mut own = tokens.iter().filter(is_own);

@@ -42,8 +42,8 @@ impl Visitor for Reserved {
 }
 
 /// A reserved keyword in the place of a relation's or a column's name is a syntax error.
-pub(crate) fn refuse_reserved_names(statement: &Statement, source: &str) -> Result<(), Report> {
-    let ControlFlow::Break(ident) = statement.visit(&mut Reserved) else { return Ok(()) };
+pub(crate) fn refuse_reserved_names(tree: &impl Visit, source: &str) -> Result<(), Report> {
+    let ControlFlow::Break(ident) = tree.visit(&mut Reserved) else { return Ok(()) };
     let report = Report::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{}\"", ident.value));
     Err(match position_of(ident.span.start, source) {
         Some(position) => report.at(position),
