@@ -2,7 +2,7 @@
 #![no_main]
 
 #[allow(dead_code, reason = "each target calls one of the decoders")]
-#[path = "../../types/tests/any_input/decoders.rs"]
+#[path = "../../types/tests/types/any_input/decoders.rs"]
 mod decoders;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| decoders::binary_value(input));

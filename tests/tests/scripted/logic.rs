@@ -9,20 +9,19 @@
 //!
 //! `slt/pending.txt` names the files that Partita does not pass yet ([`tests::pending`]): `pending::FILE`.
 //!
-//! `UPDATE=1 cargo test -p tests --test logic -- FILE` writes PostgreSQL's answers into the files.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+//! `UPDATE=1 cargo test --workspace --test scripted -- logic FILE` writes PostgreSQL's answers into the files.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 
-use libtest_mimic::{Arguments, Failed, Trial};
+use libtest_mimic::{Failed, Trial};
 use tests::client::Address;
 use tests::logic::{Engine, dump, run_file, update_file};
 use tests::partita::Partita;
 use tests::pending::{Pending, pending};
-use tests::postgres::Postgres;
 use tests::sqlite_corpus;
+
+use crate::postgres;
 
 /// How many workers Partita has.
 const WORKERS: [u32; 2] = [1, 3];
@@ -36,16 +35,9 @@ const PARTITA_ONLY: &str = "partita/";
 /// Directories whose files place their rows themselves, or show the order in which triggers, policies and cursors meet them.
 const NOT_SPREAD: [&str; 5] = [PARTITA_ONLY, "ddl", "roles", "routines", "transactions"];
 
-fn main() -> ExitCode {
-    let mut arguments = Arguments::from_args();
-    // Two processes of Partita at a time are enough for a small machine.
-    arguments.test_threads = arguments.test_threads.or(Some(2));
+pub(crate) fn suite() -> Vec<Trial> {
     let files = files(&tests::crate_directory().join("slt"), "slt");
-    let trials =
-        if std::env::var_os("UPDATE").is_some() { updates(&files) } else { trials(files).into_iter().chain(sqlite_trials()).collect() };
-    let conclusion = libtest_mimic::run(&arguments, trials);
-    stop_postgres();
-    conclusion.exit_code()
+    if std::env::var_os("UPDATE").is_some() { updates(&files) } else { trials(files).into_iter().chain(sqlite_trials()).collect() }
 }
 
 fn updates(files: &BTreeMap<String, PathBuf>) -> Vec<Trial> {
@@ -176,17 +168,4 @@ fn files(directory: &Path, extension: &str) -> BTreeMap<String, PathBuf> {
         }
     }
     found
-}
-
-static POSTGRES_USED: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
-
-fn postgres() -> &'static Postgres {
-    POSTGRES_USED.store(true, std::sync::atomic::Ordering::Relaxed);
-    Postgres::shared()
-}
-
-fn stop_postgres() {
-    if POSTGRES_USED.load(std::sync::atomic::Ordering::Relaxed) {
-        Postgres::shared().stop_shared();
-    }
 }

@@ -113,7 +113,7 @@ fn show_error(error: &dyn SqlError) -> String {
 fn text_forms_are_postgresqls() {
     let mut wrong = Vec::new();
     let mut count = 0;
-    for line in include_str!("cases/text_forms.jsonl").lines() {
+    for line in include_str!("../cases/text_forms.jsonl").lines() {
         let case: [String; 4] = serde_json::from_str(line).unwrap();
         let [setting, type_name, input, expected] = &case;
         if DIFFERENT.iter().any(|(ty, text, _)| ty == type_name && text == input) {

@@ -76,7 +76,7 @@ fn read_all(options: &CopyOptions, input: &[u8], chunk: usize) -> Result<Vec<Val
 #[test]
 fn copy_is_postgresqls() {
     let mut wrong = Vec::new();
-    for line in include_str!("cases/copy.jsonl").lines() {
+    for line in include_str!("../cases/copy.jsonl").lines() {
         let case: Vec<Value> = serde_json::from_str(line).unwrap();
         let (format, text) = (case[0].as_str().unwrap(), case[1].as_str().unwrap());
         if let Some(format) = format.strip_prefix("write ") {

@@ -4,7 +4,7 @@
 //! `differential/known.txt` does not name. `PARTITA_DIFFERENTIAL_SEED` chooses other statements, `PARTITA_DIFFERENTIAL_FILTER` those whose feature or
 //! text has a word; `PARTITA_DIFFERENTIAL_OUTPUT` names a file that all differences are written to.
 //!
-//! `UPDATE=1 cargo test --workspace --test differential` runs all of the first seed's and writes the table into docs/compatibility.md.
+//! `UPDATE=1 cargo test --workspace --test black_box differential::` runs all of the first seed's and writes the table into docs/compatibility.md.
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test fails by panicking, and tells what it counted")]
 
 use std::fmt::Write;

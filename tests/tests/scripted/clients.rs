@@ -2,13 +2,12 @@
 //! it should be; it runs against PostgreSQL and against Partita with one worker and with three.
 //!
 //! `tests/run clients` installs what the scripts need, in `$PARTITA_CACHE`. Programs of node are left out where there is no node.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
+use std::process::Command;
 use std::time::Duration;
 
-use libtest_mimic::{Arguments, Failed, Trial};
+use libtest_mimic::{Failed, Trial};
 use tests::client::Address;
 use tests::partita::Partita;
 use tests::pending::{Pending, pending};
@@ -18,9 +17,7 @@ use tests::process::Process;
 const WORKERS: [u32; 2] = [1, 3];
 const SCRIPT_LIMIT: Duration = Duration::from_secs(120);
 
-fn main() -> ExitCode {
-    let mut arguments = Arguments::from_args();
-    arguments.test_threads = arguments.test_threads.or(Some(2));
+pub(crate) fn suite() -> Vec<Trial> {
     let pending = pending();
     let mut trials = Vec::new();
     for script in scripts() {
@@ -38,7 +35,7 @@ fn main() -> ExitCode {
             })),
         }
     }
-    libtest_mimic::run(&arguments, trials).exit_code()
+    trials
 }
 
 /// Passes as long as the script fails: it tells one difference, its first.

@@ -43,7 +43,7 @@ fn run(operation: &str, value: &str, template: &str, settings: &FormatSettings) 
 fn results_are_postgresqls() {
     let mut wrong = Vec::new();
     let mut count = 0;
-    for line in include_str!("cases/formatting.jsonl").lines() {
+    for line in include_str!("../cases/formatting.jsonl").lines() {
         let [zone, operation, value, template, expected]: [String; 5] = serde_json::from_str(line).unwrap();
         let settings = FormatSettings { time_zone: settings_text::parse_time_zone(&zone).unwrap(), ..FormatSettings::default() };
         count += 1;

@@ -1,23 +1,20 @@
 //! The isolation specs: each is one test on PostgreSQL and on Partita with one worker and with three; see [`tests::isolation`].
 //!
-//! `UPDATE=1 cargo test -p tests --test isolation -- NAME` writes what PostgreSQL answers into the expected files.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+//! `UPDATE=1 cargo test --workspace --test scripted -- isolation NAME` writes what PostgreSQL answers into the expected files.
 
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 
-use libtest_mimic::{Arguments, Failed, Trial};
+use libtest_mimic::{Failed, Trial};
 use tests::isolation::{Spec, differences, run};
 use tests::logic::Engine;
 use tests::partita::Partita;
-use tests::postgres::Postgres;
+
+use crate::postgres;
 
 /// How many workers Partita has.
 const WORKERS: [u32; 2] = [1, 3];
 
-fn main() -> ExitCode {
-    let mut arguments = Arguments::from_args();
-    arguments.test_threads = arguments.test_threads.or(Some(2));
+pub(crate) fn suite() -> Vec<Trial> {
     let directory = tests::crate_directory().join("isolation");
     let mut names: Vec<String> = std::fs::read_dir(directory.join("specs"))
         .unwrap()
@@ -26,9 +23,7 @@ fn main() -> ExitCode {
     names.sort_unstable();
     let is_update = std::env::var_os("UPDATE").is_some();
     let trials = names.iter().flat_map(|name| if is_update { vec![update(&directory, name)] } else { trials(&directory, name) });
-    let conclusion = libtest_mimic::run(&arguments, trials.collect());
-    Postgres::shared().stop_shared();
-    conclusion.exit_code()
+    trials.collect()
 }
 
 fn spec(directory: &Path, name: &str) -> Spec {
@@ -40,7 +35,7 @@ fn expected_path(directory: &Path, name: &str) -> PathBuf {
 }
 
 fn on_postgres(directory: &Path, name: &str) -> String {
-    run(&spec(directory, name), &Postgres::shared().create_database(name), Engine::Postgresql, None)
+    run(&spec(directory, name), &postgres().create_database(name), Engine::Postgresql, None)
 }
 
 fn update(directory: &Path, name: &str) -> Trial {

@@ -4,7 +4,6 @@
 //! `PARTITA_MIGRATIONS` choose other seeds and more of them.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-#[path = "migrations/generate.rs"]
 mod generate;
 
 use generate::{Generator, Schema};

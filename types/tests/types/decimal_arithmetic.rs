@@ -62,7 +62,7 @@ fn compute(operation: &str, a: &str, b: Option<&str>) -> Result<String, ValueErr
 fn results_are_postgresqls() {
     let mut wrong = Vec::new();
     let mut count = 0;
-    for line in include_str!("cases/decimal.jsonl").lines() {
+    for line in include_str!("../cases/decimal.jsonl").lines() {
         let case: [Option<String>; 4] = serde_json::from_str(line).unwrap();
         let [Some(operation), Some(a), b, Some(expected)] = &case else { panic!("{line}") };
         count += 1;

@@ -155,7 +155,7 @@ impl Case<'_> {
 fn results_are_postgresqls() {
     let mut wrong = Vec::new();
     let mut count = 0;
-    for line in include_str!("cases/datetime.jsonl").lines() {
+    for line in include_str!("../cases/datetime.jsonl").lines() {
         let case: [Value; 4] = serde_json::from_str(line).unwrap();
         let mut settings = FormatSettings::default();
         if let Some(zone) = case[0].as_str().unwrap().strip_prefix("timezone=") {

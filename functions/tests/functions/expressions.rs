@@ -1,9 +1,8 @@
-//! Expressions against what PostgreSQL 15 answers: each pair of lines in `expressions/*.txt` is an expression and its type and value, or
+//! Expressions against what PostgreSQL 15 answers: each pair of lines in `tests/expressions/*.txt` is an expression and its type and value, or
 //! its error.
 
 #![allow(clippy::unwrap_used, reason = "all of this is tests")]
 
-#[path = "support/reader.rs"]
 mod reader;
 
 use std::sync::Arc;

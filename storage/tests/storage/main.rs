@@ -1,0 +1,6 @@
+//! The storage engine through its public interface: examples, random operations against a model, and disk faults.
+
+mod basics;
+mod disk_faults;
+mod log;
+mod random;

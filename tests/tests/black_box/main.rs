@@ -1,0 +1,27 @@
+//! Tests that start Partita as processes and use it as clients and operators do.
+//!
+//! `tests/run` assigns each module to one of its parts; a module that it does not name runs in the part `servers`.
+
+mod authentication;
+mod column_scans;
+mod commit_kills;
+mod crash;
+mod differential;
+mod disk;
+mod dump;
+mod history;
+mod identity;
+mod interrupts;
+mod locks;
+mod lost_worker;
+mod memory;
+mod migrations;
+mod notifications;
+mod pgbench;
+mod protocol;
+mod restarts;
+mod schema_size;
+mod tls;
+mod upgrade;
+mod visibility;
+mod wire;

@@ -1,0 +1,53 @@
+//! Tests that are files: each script runs on PostgreSQL and on Partita, as one test for each target.
+//!
+//! `cargo test --workspace --test scripted -- [SUITE] [FILTER] [OPTIONS]` runs the suite `logic`, `isolation` or `clients`, or all three.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod clients;
+mod isolation;
+mod logic;
+
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use libtest_mimic::{Arguments, Trial};
+use tests::postgres::Postgres;
+
+/// A name, and the function that lists the tests.
+type Suite = (&'static str, fn() -> Vec<Trial>);
+
+const SUITES: [Suite; 3] = [("logic", logic::suite), ("isolation", isolation::suite), ("clients", clients::suite)];
+
+static POSTGRES_USED: AtomicBool = AtomicBool::new(false);
+
+fn main() -> ExitCode {
+    assert_each_suite_has_a_part();
+    let mut words: Vec<String> = std::env::args().collect();
+    let mut suites = SUITES.to_vec();
+    if let Some(chosen) = SUITES.into_iter().find(|(name, _)| words.get(1).is_some_and(|word| word == name)) {
+        suites = vec![chosen];
+        words.remove(1);
+    }
+    let mut arguments = Arguments::from_iter(words);
+    // Two processes of Partita at a time are enough for a small machine.
+    arguments.test_threads = arguments.test_threads.or(Some(2));
+    let conclusion = libtest_mimic::run(&arguments, suites.into_iter().flat_map(|(_, trials)| trials()).collect());
+    if POSTGRES_USED.load(Ordering::Relaxed) {
+        Postgres::shared().stop_shared();
+    }
+    conclusion.exit_code()
+}
+
+/// `tests/run` runs the suites by name, so it would silently leave out a new one.
+fn assert_each_suite_has_a_part() {
+    let script = std::fs::read_to_string(tests::crate_directory().join("run")).unwrap();
+    for (name, _) in SUITES {
+        assert!(script.contains(&format!("--test scripted -- {name}")), "tests/run has no part for the suite {name}");
+    }
+}
+
+/// The PostgreSQL that the suites share. It starts on first use, and `main` stops it.
+fn postgres() -> &'static Postgres {
+    POSTGRES_USED.store(true, Ordering::Relaxed);
+    Postgres::shared()
+}
