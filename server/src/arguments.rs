@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap_complete::Shell;
 use serde::Deserialize;
 
 /// What stands under the whole program's help.
@@ -46,6 +47,11 @@ pub(crate) enum Command {
     Check(CheckArguments),
     /// Creates the certificates that --cluster-tls takes.
     Certs(CertsArguments),
+    /// Prints the completion script for a shell.
+    Completions {
+        /// The shell that will load the script.
+        shell: Shell,
+    },
 }
 
 #[derive(Debug, Args)]

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use clap_complete::Shell;
 use coordinator::wire::{Policy, Rule, TlsFiles};
 use serde::Deserialize;
 
@@ -40,6 +41,7 @@ pub(crate) enum Settings {
     Coordinator(CoordinatorSettings),
     Check { data: PathBuf },
     Certs { directory: PathBuf, hosts: Vec<String> },
+    Completions { shell: Shell },
 }
 
 #[derive(Debug)]
@@ -162,7 +164,7 @@ impl Config {
             Command::Worker(a) => &a.common,
             Command::Coordinator(a) => &a.common,
             Command::Check(a) => &a.common,
-            Command::Certs(_) => &CommonArguments::default(),
+            Command::Certs(_) | Command::Completions { .. } => &CommonArguments::default(),
         };
         let CommonArguments { config, log } = common;
         let file = File::load(config.as_deref())?;
@@ -174,6 +176,7 @@ impl Config {
             Command::Coordinator(arguments) => Settings::Coordinator(coordinator(arguments, file)?),
             Command::Check(arguments) => Settings::Check { data: arguments.data.or(file.data).unwrap_or_else(|| DATA.into()) },
             Command::Certs(arguments) => Settings::Certs { directory: arguments.directory, hosts: arguments.hosts },
+            Command::Completions { shell } => Settings::Completions { shell },
         };
         Ok(Self { log, settings })
     }

@@ -17,6 +17,8 @@ pub(crate) enum ServerError {
     OutOfRange { name: &'static str, min: u64, max: u64, found: u64 },
     #[error("cannot start the runtime: {}", plain(.0))]
     Runtime(io::Error),
+    #[error("cannot write to standard output: {}", plain(.0))]
+    Output(io::Error),
     #[error("cannot listen on {address}: {}", plain(.cause))]
     Listen { address: String, cause: io::Error },
     #[error("cannot tell other nodes the address {0}: give the one where they reach this node with --advertise")]
@@ -57,7 +59,7 @@ impl SqlError for ServerError {
                 SqlState::INVALID_PARAMETER_VALUE
             }
             Self::Runtime(_) | Self::EndedEarly(_) => SqlState::INTERNAL_ERROR,
-            Self::Listen { .. } | Self::DataIo { .. } => SqlState::IO_ERROR,
+            Self::Output(_) | Self::Listen { .. } | Self::DataIo { .. } => SqlState::IO_ERROR,
             Self::DataForeign { .. } | Self::NoDataDirectory { .. } | Self::DataFormat { .. } | Self::TooFewWorkers { .. } => {
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
             }

@@ -3,7 +3,7 @@
 //!
 //! - [`arguments`]: the command line. [`config`]: what it, the environment, a file and the defaults come to.
 //! - [`data_directory`]: whose directory this is, and that no other process has it.
-//! - [`check`]: verifies a stopped node's directory.
+//! - [`check`]: verifies a stopped node's directory. [`completions`]: completion scripts for shells.
 //! - [`nodes`]: what each kind of process consists of, how it starts and how it stops.
 //!
 //! Invariants: a process that cannot start says why in one line on stderr and ends with 1; one that is told to stop (SIGINT, SIGTERM)
@@ -11,6 +11,7 @@
 
 mod arguments;
 mod check;
+mod completions;
 mod config;
 mod data_directory;
 mod error;
@@ -67,6 +68,7 @@ fn run(arguments: Arguments) -> Result<(), ServerError> {
             Settings::Coordinator(settings) => nodes::coordinator::run(settings, stop).await,
             Settings::Check { data } => check::run(&data),
             Settings::Certs { directory, hosts } => listeners::certs::run(&directory, &hosts),
+            Settings::Completions { shell } => completions::run(shell),
         }
     })
 }

@@ -202,3 +202,26 @@ fn a_node_that_waits_for_the_catalog_can_be_stopped() {
     assert!(Command::new("kill").args(["-TERM", &worker.id().to_string()]).status().unwrap().success());
     assert_eq!(wait(&mut worker), Some(0));
 }
+
+#[test]
+fn completion_scripts_name_the_commands_and_options() {
+    for (shell, registration) in [("bash", "complete -F _partita"), ("zsh", "#compdef partita"), ("fish", "complete -c partita")] {
+        let output = partita(&["completions", shell]).output().unwrap();
+        assert!(output.status.success() && output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
+        let script = String::from_utf8(output.stdout).unwrap();
+        for word in [registration, "coordinator", "memory-mb"] {
+            assert!(script.contains(word), "the script for {shell} lacks {word}");
+        }
+    }
+    let unknown = partita(&["completions", "no-such-shell"]).output().unwrap();
+    assert_eq!((unknown.status.code(), unknown.stdout.len()), (Some(2), 0));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn completions_report_a_write_error() {
+    let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
+    let output = partita(&["completions", "bash"]).stdout(full).output().unwrap();
+    assert_eq!(String::from_utf8(output.stderr).unwrap(), "partita: cannot write to standard output: no space left on device\n");
+    assert_eq!(output.status.code(), Some(1));
+}
