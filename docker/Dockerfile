@@ -1,14 +1,17 @@
 # Partita in a container: docker build -f docker/Dockerfile -t partita .
 FROM rust:1.95-slim-trixie AS build
-RUN apt-get update && apt-get install -y --no-install-recommends gcc g++ make libc6-dev && rm -rf /var/lib/apt/lists/*
+RUN apt-get update && apt-get install -y --no-install-recommends gcc g++ make libc6-dev python3 && rm -rf /var/lib/apt/lists/*
 WORKDIR /source
 COPY . .
+# The release profile has no debug information, so the binary is copied as it is.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
-    cargo build --release --locked --bin partita && cp target/release/partita /usr/local/bin/partita
+    cargo build --release --locked --bin partita && cp target/release/partita /usr/local/bin/partita \
+    && packaging/licenses > THIRD-PARTY-LICENSES
 
 FROM debian:trixie-slim
 RUN useradd --uid 10001 --home-dir /var/lib/partita --create-home partita
 COPY --from=build /usr/local/bin/partita /usr/local/bin/partita
+COPY --from=build /source/LICENSE /source/NOTICE /source/THIRD-PARTY-LICENSES /usr/local/share/doc/partita/
 COPY docker/healthy.sh /usr/local/bin/healthy
 USER partita
 WORKDIR /var/lib/partita
