@@ -1,7 +1,7 @@
 //! Collations: which order texts have, and which texts are equal.
 //!
 //! The database's own order, and that of `C` and its like, is by code points, which is how values compare everywhere else. A collation with a
-//! locale sorts by that locale's rules; `types::collation` knows these.
+//! locale sorts by that locale's rules; `types::text::collation` knows these.
 
 use std::collections::HashMap;
 use std::hash::Hash;

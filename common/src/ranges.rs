@@ -1,4 +1,4 @@
-//! Types of ranges, and the bytes that their values travel as. `types::range` computes with them.
+//! Types of ranges, and the bytes that their values travel as. `types::value::range` computes with them.
 //!
 //! | part | bytes |
 //! | --- | --- |

@@ -6,6 +6,7 @@
 use std::future::ready;
 use std::sync::Arc;
 
+use binder::bound::{BoundStatement, OutputColumn};
 use catalog::client::CatalogCache;
 use common::clock::Clock;
 use common::datum::Datum;
@@ -20,9 +21,8 @@ use executor::{read_only, transaction_control};
 use pg_catalog::host::PgCatalog;
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::WorkerDirectory;
-use sql::bound::{BoundStatement, OutputColumn};
-use sql::parse::ParsedStatement;
-use sql::routine_syntax::RoutineStatement;
+use syntax::parse::ParsedStatement;
+use syntax::statement::routine::RoutineStatement;
 use txn::coordinator::{Coordinator, CoordinatorOptions};
 
 use crate::statement_cache::StatementCache;

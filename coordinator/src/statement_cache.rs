@@ -10,6 +10,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use binder::bound::BoundStatement;
 use catalog::dependencies::Dependencies;
 use catalog::state::CatalogState;
 use common::composites::relation_of_row_type;
@@ -23,11 +24,10 @@ use executor::session::SessionState;
 use parking_lot::Mutex;
 use schema::schema_view::SchemaView;
 use schema::target_table::check_parameters;
-use sql::bound::BoundStatement;
-use sql::literals::{self, Literal};
-use sql::parse::{ParsedStatement, Syntax, parse_statements};
 use sqlparser::ast::Statement;
-use types::text_input;
+use syntax::literals::{self, Literal};
+use syntax::parse::{ParsedStatement, Syntax, parse_statements};
+use types::value::text_input;
 
 /// Statements that are kept of each kind.
 const CACHED_MAX: usize = 4_096;
@@ -42,7 +42,7 @@ pub struct StatementCache(Mutex<Entries>);
 struct Entries {
     parsed: Generations<Arc<str>, Arc<[ParsedStatement]>>,
     by_key: Generations<CacheKey, Arc<Cached<Arc<Binding>>>>,
-    /// Statements without their literals ([`sql::literals`]); `None`: the literals are needed.
+    /// Statements without their literals ([`syntax::literals`]); `None`: the literals are needed.
     lifted: Generations<CacheKey, Arc<Cached<Option<Arc<Binding>>>>>,
 }
 

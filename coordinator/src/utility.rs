@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use binder::bound::{BoundStatement, OutputColumn};
+use binder::expr::type_name::sql_type;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
@@ -16,8 +18,6 @@ use executor::session::prepared_statements::{PREPARED_MAX, PreparedStatement, pr
 use executor::session::set_statement::{assigned_text, setting_name, shown_name, value_text};
 use executor::transaction_control;
 use schema::names::folded;
-use sql::bind::type_name::sql_type;
-use sql::bound::{BoundStatement, OutputColumn};
 use sqlparser::ast::{ContextModifier, DiscardObject, Ident, Reset, Set, SetSessionAuthorizationParamKind, Statement};
 use txn::pending_notifications::Listening;
 
@@ -197,7 +197,7 @@ fn apply_set(session: &mut SessionState, prepared: &Prepared, set: &Set) -> Resu
         Set::SetRole { context_modifier, role_name } => {
             let local = matches!(context_modifier, Some(ContextModifier::Local));
             if !warned_of_local(session, local) {
-                session.set_role(local, role_name.as_ref().map(sql::ident_name).as_deref())?;
+                session.set_role(local, role_name.as_ref().map(syntax::ident::ident_name).as_deref())?;
             }
         }
         Set::SetSessionAuthorization(authorization) => {
@@ -205,7 +205,7 @@ fn apply_set(session: &mut SessionState, prepared: &Prepared, set: &Set) -> Resu
             if !warned_of_local(session, local) {
                 let name = match &authorization.kind {
                     SetSessionAuthorizationParamKind::Default => None,
-                    SetSessionAuthorizationParamKind::User(name) => Some(sql::ident_name(name)),
+                    SetSessionAuthorizationParamKind::User(name) => Some(syntax::ident::ident_name(name)),
                 };
                 session.set_session_authorization(local, name.as_deref())?;
             }

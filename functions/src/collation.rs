@@ -2,7 +2,7 @@
 //!
 //! A collation is derived from an expression's parts, as PostgreSQL does: one that COLLATE names wins over a column's, and two that contradict
 //! each other are an error as soon as somebody needs to know. Where texts are sorted by a locale's rules, keys take their place
-//! ([`types::collation`]); by code points, nothing changes.
+//! ([`types::text::collation`]); by code points, nothing changes.
 
 use std::sync::Arc;
 
@@ -14,8 +14,8 @@ use datafusion::arrow::array::{Array, AsArray, BinaryBuilder};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, lit};
-use types::collation::{Rules, text_of_key};
 use types::error::ValueError;
+use types::text::collation::{Rules, text_of_key};
 
 use crate::definition::{Args, Definition, columns, fail, row, text};
 use crate::error::{FunctionError, Result, internal, raise};
@@ -239,5 +239,5 @@ pub(crate) fn name_of(arg: &TypedExpr) -> Result<TypedExpr> {
         return Err(FunctionError::TypeMismatch { message, hint: None });
     }
     let name = arg.collation.collation().map_or("default", |collation| &collation.definition().name);
-    Ok(literal(&Datum::Text(types::quoting::quote_ident(name)), Scalar::Text.into()))
+    Ok(literal(&Datum::Text(types::text::quoting::quote_ident(name)), Scalar::Text.into()))
 }

@@ -174,7 +174,9 @@ impl SessionSettings {
         let wire: WireSettings = rmp_serde::from_slice(bytes).ok()?;
         let time_zone = match wire.time_zone.strip_prefix('@') {
             Some(seconds) => TimeZone::Fixed(seconds.parse().ok()?),
-            None => types::zone::named(&wire.time_zone).map(TimeZone::Named).or_else(|| types::zone::posix(&wire.time_zone))?,
+            None => types::datetime::zone::named(&wire.time_zone)
+                .map(TimeZone::Named)
+                .or_else(|| types::datetime::zone::posix(&wire.time_zone))?,
         };
         Some(Self {
             format: FormatSettings {
@@ -242,7 +244,7 @@ pub fn settings_of(config: &ConfigOptions) -> &SessionSettings {
 
 /// What functions may ask the catalog. The coordinator answers, from the state that the statement sees.
 #[async_trait]
-pub trait CatalogLookup: types::object_names::ObjectNames + Any + std::fmt::Debug + Send + Sync {
+pub trait CatalogLookup: types::system::object_names::ObjectNames + Any + std::fmt::Debug + Send + Sync {
     /// Whether a bare name finds this relation, as `pg_table_is_visible` answers.
     fn is_visible(&self, kind: Scalar, oid: u32) -> Option<bool>;
     /// Any other function that reads the catalog, by name: `pg_get_indexdef`, `pg_relation_size`, …

@@ -23,7 +23,7 @@ use datafusion::config::ConfigOptions;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, Volatility};
 use types::error::ValueError;
-use types::letters::Letters;
+use types::text::letters::Letters;
 
 use crate::context::{CastContext, CatalogLookup, SessionSettings};
 use crate::error::Result;

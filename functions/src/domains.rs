@@ -126,7 +126,7 @@ impl Conditions {
             }
             Self::Bounds(ty, of) => values.iter().try_for_each(|value| {
                 let Datum::Bytea(bytes) = value else { return Ok(()) };
-                let ranges = types::multirange::of_either(bytes, *ty).map_err(crate::error::raise)?;
+                let ranges = types::value::multirange::of_either(bytes, *ty).map_err(crate::error::raise)?;
                 ranges
                     .into_iter()
                     .flat_map(|(lower, upper)| [lower.value, upper.value])

@@ -26,7 +26,7 @@ use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature};
 use types::error::ValueError;
-use types::object_names;
+use types::system::object_names;
 
 use crate::context::settings_of;
 use crate::definition::{Args, Body, Call, Definition, WaitFn};

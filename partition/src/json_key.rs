@@ -1,7 +1,7 @@
 //! The texts of jsonb as bytes whose order is theirs, and back.
 //!
 //! What is stored is canonical: keys in order, one blank behind `:` and `,`, escapes only where they must be. So the reader here is short; the one that
-//! reads what people write is `types::json_parse`.
+//! reads what people write is `types::json::parse`.
 //!
 //! | value | bytes |
 //! | --- | --- |

@@ -8,7 +8,7 @@ use common::ranges::{RangeKind, RangeType};
 use common::type_aliases::TypeAlias;
 use common::types::{Scalar, SqlType};
 use common::user_types::{RelationType, UserType, UserTypeKind};
-use types::quoting::quote_ident as quote;
+use types::text::quoting::quote_ident as quote;
 
 use crate::error::CatalogError;
 use crate::objects::routines::RoutineType;

@@ -1,8 +1,8 @@
 //! COMMENT ON: kept for schemas, relations, columns, indexes, types and constraints; of what is one of a kind (the database, its roles) accepted.
 
-use catalog::changes::Change;
 use catalog::objects::Comment;
 use catalog::state::CatalogState;
+use catalog::state::changes::Change;
 use common::composites::row_type_oids;
 use common::error::Report;
 use common::ids::Oid;
@@ -11,8 +11,8 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::built_in::lookup;
 use schema::names::{folded, split_name};
-use sql::object_syntax::ObjectStatement;
 use sqlparser::ast::{CommentObject, ObjectName, Statement};
+use syntax::statement::object::ObjectStatement;
 
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::lookup::built_in_objects;

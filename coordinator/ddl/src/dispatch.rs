@@ -11,11 +11,11 @@ use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::names::folded;
-use sql::domain_syntax::domain_name;
-use sql::object_syntax::ObjectStatement;
-use sql::parse::ParsedStatement;
-use sql::role_syntax::RoleStatement;
 use sqlparser::ast::Statement;
+use syntax::parse::ParsedStatement;
+use syntax::rewrite::domain::domain_name;
+use syntax::statement::object::ObjectStatement;
+use syntax::statement::role::RoleStatement;
 
 use crate::change::name_locks;
 use crate::change::transaction::end_alone;

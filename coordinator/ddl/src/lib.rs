@@ -25,7 +25,7 @@
 //! - **Work on rows happens between two proposals.** For an index over existing rows, the first makes every writer maintain it and the second
 //!   lets readers use it.
 //! - **DDL is transactional.** The session keeps its pending changes ([`txn::schema_changes`]) and sees the catalog with them applied; workers
-//!   get the part that they need from [`catalog::shadow`]. Commit publishes the changes in one step. If the transaction also writes rows, the
+//!   get the part that they need from [`catalog::state::pending`]. Commit publishes the changes in one step. If the transaction also writes rows, the
 //!   changes are prepared before the rows commit and finished afterwards. A table whose rows are rewritten has a transient table among the
 //!   pending changes until the commit.
 //! - **A statement outside a block is a transaction of its own,** so a failure needs no cleanup other than rollback. CREATE INDEX and TRUNCATE

@@ -4,17 +4,17 @@
 //! check what they name. VACUUM FULL compacts the workers' files, which all tables share.
 
 use catalog::objects::Table;
-use catalog::privileges::Members;
-use catalog::roles::CHECKPOINT;
+use catalog::objects::privileges::Members;
+use catalog::objects::roles::CHECKPOINT;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::names::{folded, split_name};
-use sql::maintenance_syntax::{MaintenanceStatement, TableColumns};
-use sql::parse::ParsedStatement;
 use sqlparser::ast::{Ident, ObjectName};
+use syntax::parse::ParsedStatement;
+use syntax::statement::maintenance::{MaintenanceStatement, TableColumns};
 
 use crate::change::transaction::refuse_in_block;
 use crate::definition::ignored_options;

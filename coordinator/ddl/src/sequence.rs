@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
+use binder::expr::type_name::sql_type;
 use catalog::objects::{Sequence, SequenceOwner, SequencePosition, SequenceRestart, Table};
+use catalog::state::changes::Change;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -11,9 +12,8 @@ use common::types::{Scalar, SqlType};
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::names::split_name;
-use sql::bind::type_name::sql_type;
-use sql::sequence_syntax::SequenceOptions;
 use sqlparser::ast::ObjectName;
+use syntax::sequence_options::SequenceOptions;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};

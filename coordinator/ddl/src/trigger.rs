@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use catalog::changes::Change;
+use binder::pinning::pinned_text;
+use catalog::objects::routines::RoutineType;
+use catalog::objects::triggers::{ConstraintTiming, Trigger, TriggerEvents, TriggerFiring};
 use catalog::objects::{Table, View};
-use catalog::routines::RoutineType;
-use catalog::triggers::{ConstraintTiming, Trigger, TriggerEvents, TriggerFiring};
+use catalog::state::changes::Change;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -15,11 +16,10 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use functions::context::SessionSettings;
 use schema::names::folded;
-use sql::alter_table_syntax::{TriggerChoice, TriggerState};
-use sql::pinning::pinned_text;
-use sql::routine_syntax::{RoutineName, RoutineWord};
-use sql::trigger_syntax::{CreateTrigger, TriggerEvent, TriggerStatement, TriggerTiming};
 use sqlparser::ast::{Expr, ObjectName, visit_expressions};
+use syntax::statement::alter_table::{TriggerChoice, TriggerState};
+use syntax::statement::routine::{RoutineName, RoutineWord};
+use syntax::statement::trigger::{CreateTrigger, TriggerEvent, TriggerStatement, TriggerTiming};
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, redefine, too_many_attempts, with_next_epochs};
@@ -154,12 +154,13 @@ impl Owner {
     /// The condition of a trigger as the catalog keeps it.
     fn stored_condition(&self, condition: &Expr, settings: &SessionSettings) -> Result<String, Report> {
         let columns: Vec<_> = self.columns.iter().map(|(name, _, ty)| (name.clone(), *ty, None)).collect();
-        if let Err(error) = sql::bind_trigger_condition(&condition.to_string(), &columns, settings).map_err(|error| error.report())
+        if let Err(error) = binder::bind_trigger_condition(&condition.to_string(), &columns, settings).map_err(|error| error.report())
             && error.sqlstate == SqlState::UNDEFINED_COLUMN
         {
             return Err(error);
         }
-        let meaning = |text: &str, settings: &SessionSettings| sql::bind_trigger_condition(text, &columns, settings).ok().map(|b| b.expr);
+        let meaning =
+            |text: &str, settings: &SessionSettings| binder::bind_trigger_condition(text, &columns, settings).ok().map(|b| b.expr);
         pinned_text(&condition.to_string(), settings, meaning)
     }
 }

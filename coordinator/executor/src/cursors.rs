@@ -13,11 +13,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::UInt32Type;
+use binder::bound::OutputColumn;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use parking_lot::Mutex;
-use sql::bound::OutputColumn;
 
 pub use scroll::{Scroll, ScrollRows};
 

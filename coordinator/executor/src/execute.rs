@@ -4,12 +4,12 @@
 
 use std::sync::Arc;
 
+use binder::bound::BoundStatement;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use sql::bound::BoundStatement;
 
 use crate::constraints::foreign_keys;
 use crate::locks::for_update;

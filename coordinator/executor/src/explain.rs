@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use binder::accesses::Accesses;
+use binder::bound::{BoundParts, BoundStatement, ExplainFormat, OutputColumn};
 use common::datum::Datum;
 use common::error::Report;
 use datafusion::logical_expr::LogicalPlan;
 use futures::StreamExt;
-use query::access::{Route, RouteKind};
+use query::access::paths::{Route, RouteKind};
 use query::explain::{lines, route_text};
-use sql::accesses::Accesses;
-use sql::bound::{BoundParts, BoundStatement, ExplainFormat, OutputColumn};
 use sqlparser::ast::Statement;
 
 use crate::execute;
@@ -49,7 +49,7 @@ pub(crate) async fn execute(
         }
         return Ok(explained(parts_lines(session, prepared, parts, parameters).await?, format));
     }
-    let bound = sql::bound::Bound {
+    let bound = binder::bound::Bound {
         statement: statement.clone(),
         locking: prepared.bound.locking.clone(),
         parameters: prepared.bound.parameters.clone(),

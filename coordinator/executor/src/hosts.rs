@@ -5,7 +5,8 @@
 
 use std::sync::Arc;
 
-use catalog::routines::Routine;
+use binder::bound::{BoundCall, BoundStatement};
+use catalog::objects::routines::Routine;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
@@ -15,8 +16,7 @@ use functions::routines::Invocation;
 use futures::future::BoxFuture;
 use query::context::StatementContext;
 use schema::schema_view::SchemaView;
-use sql::bound::{BoundCall, BoundStatement};
-use sql::parse::ParsedStatement;
+use syntax::parse::ParsedStatement;
 
 use crate::prepared::Prepared;
 use crate::result::StatementResult;

@@ -22,7 +22,7 @@ pub(crate) async fn first_text(session: &mut SessionState, text: &str) -> Result
 
 /// All rows of a query, as values of these types.
 pub async fn rows_of(session: &mut SessionState, text: &str, types: &[SqlType]) -> Result<Vec<Vec<Datum>>, Report> {
-    let parsed = sql::parse::parse_generated(text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
+    let parsed = syntax::parse::parse_generated(text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
     // What is looked up here is not shown to anybody.
     let prepared = definer::prepare_as_server(session, &parsed, Vec::new())?;
     let before = std::mem::replace(&mut session.wants_batches, true);

@@ -24,13 +24,13 @@ mod select;
 
 use std::sync::Arc;
 
+use binder::bound::{Bound, BoundStatement};
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
 use functions::context::SessionSettings;
 use schema::schema_view::SchemaView;
 use schema::target_table::TargetTable;
-use sql::bound::{Bound, BoundStatement};
 
 use crate::point::change::PointChange;
 use crate::point::insert::PointInsert;

@@ -5,6 +5,7 @@
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
+use binder::bound::{Bound, BoundStatement, OutputColumn};
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
@@ -13,9 +14,8 @@ use datafusion::logical_expr::LogicalPlan;
 use schema::privileges;
 use schema::schema_view::{LoggedView, SchemaView};
 use schema::settings::Settings;
-use sql::bound::{Bound, BoundStatement, OutputColumn};
-use sql::parse::ParsedStatement;
 use sqlparser::ast::Statement;
+use syntax::parse::ParsedStatement;
 
 use crate::constraints::foreign_keys;
 use crate::point::PointPlan;
@@ -71,9 +71,9 @@ impl Binding {
         let bound = match log {
             Some(log) => {
                 settings.types = Arc::new(settings.types.logging_to(log));
-                sql::bind(statement, &LoggedView { view, log }, &settings, declared)
+                binder::bind(statement, &LoggedView { view, log }, &settings, declared)
             }
-            None => sql::bind(statement, view.as_ref(), &settings, declared),
+            None => binder::bind(statement, view.as_ref(), &settings, declared),
         };
         let bound = bound.map_err(|e| e.report())?;
         let columns: Arc<[OutputColumn]> = result_columns(&bound.statement).into();
@@ -115,7 +115,7 @@ impl Prepared {
     /// Lets a statement that [`Self::bind`] has just returned write rows whoever may not: what it reads is still looked at.
     pub fn allow_insert(&mut self, session: &SessionState) {
         if let Some(binding) = Arc::get_mut(&mut self.binding).filter(|binding| binding.denied.is_some()) {
-            binding.bound.accesses.relations.retain(|access| access.kind != sql::accesses::AccessKind::Insert);
+            binding.bound.accesses.relations.retain(|access| access.kind != binder::accesses::AccessKind::Insert);
             binding.denied = privileges::refusal(self.view.state(), session.role(), &binding.bound.accesses).map(Box::new);
         }
     }

@@ -1,14 +1,15 @@
 //! What a read-only transaction refuses: everything that would change what others see.
 
+use binder::bound::{Bound, BoundStatement};
 use common::error::Report;
 use common::sqlstate::SqlState;
-use sql::bound::{Bound, BoundStatement, RowLockStrength};
-use sql::database_syntax::DatabaseStatement;
-use sql::object_syntax::ObjectStatement;
-use sql::role_syntax::RoleStatement;
-use sql::statistics_syntax::StatisticsStatement;
-use sql::trigger_syntax::TriggerStatement;
 use sqlparser::ast::{ObjectType, Statement};
+use syntax::rewrite::row_lock::RowLockStrength;
+use syntax::statement::database::DatabaseStatement;
+use syntax::statement::object::ObjectStatement;
+use syntax::statement::role::RoleStatement;
+use syntax::statement::statistics::StatisticsStatement;
+use syntax::statement::trigger::TriggerStatement;
 
 use crate::session::{SessionState, temporary_tables};
 

@@ -1,7 +1,7 @@
 //! What errors may tell of rows: nothing that the current role could not read itself.
 
-use catalog::privileges::{ObjectClass, Privileges};
-use catalog::roles::BOOTSTRAP;
+use catalog::objects::privileges::{ObjectClass, Privileges};
+use catalog::objects::roles::BOOTSTRAP;
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Oid;
@@ -66,7 +66,7 @@ fn told(state: &CatalogState, role: Oid, prepared: &Prepared, error: &Report) ->
             }
             // What the statement has given itself is no secret.
             let is_given = |attnum: i16| {
-                let kinds = [sql::accesses::AccessKind::Insert, sql::accesses::AccessKind::Update];
+                let kinds = [binder::accesses::AccessKind::Insert, binder::accesses::AccessKind::Update];
                 let of_table = prepared.bound.accesses.relations.iter().filter(|access| access.relation == table.oid);
                 of_table.filter(|access| kinds.contains(&access.kind)).any(|access| access.columns.contains(&attnum))
             };

@@ -8,13 +8,13 @@ pub mod stream;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use binder::bound::OutputColumn;
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::row::decode_row;
 use common::types::SqlType;
 use futures::StreamExt;
-use sql::bound::OutputColumn;
 
 use crate::copy::{copy_in, copy_out};
 use crate::result::stream::{ResultStream, batch_rows};

@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use schema::schema_view::SchemaView;
 use schema::settings::Settings;
 use schema::settings::scope::{SetByFunction, SettingsScope};
-use sql::parse::ParsedStatement;
+use syntax::parse::ParsedStatement;
 use txn::advisory_locks::SessionLocks;
 use txn::coordinator::{ConnectedSession, Coordinator};
 use txn::pending_notifications::Pending;
@@ -33,7 +33,7 @@ use txn::schema_changes::SchemaChanges;
 use txn::sequences::{SequenceMemory, SequenceReader};
 use txn::transaction_block::TransactionBlock;
 use txn::transaction_numbers::TransactionNumbers;
-use types::object_names::{self, ObjectNames};
+use types::system::object_names::{self, ObjectNames};
 
 use crate::cursors::Cursors;
 use crate::hosts::Hosts;

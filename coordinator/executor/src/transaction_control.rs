@@ -2,14 +2,14 @@
 
 pub(crate) mod import_snapshot;
 
+use binder::bound::{BoundCursor, BoundStatement};
 use common::error::Report;
 use common::sqlstate::SqlState;
 use schema::isolation::{Isolation, Modes, NewModes};
 use schema::names::folded;
-use sql::bound::{BoundCursor, BoundStatement};
-use sql::parse::{ParsedStatement, Syntax};
-use sql::transaction_syntax::TwoPhase;
 use sqlparser::ast::{Set, Statement, TransactionAccessMode, TransactionIsolationLevel, TransactionMode};
+use syntax::parse::{ParsedStatement, Syntax};
+use syntax::statement::transaction::TwoPhase;
 
 use crate::prepared::Prepared;
 use crate::result::StatementResult;

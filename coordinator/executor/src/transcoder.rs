@@ -1,15 +1,15 @@
 //! Values between the client's encoding and UTF-8. A session in UTF8 has no transcoder, and pays for none.
 //!
 //! A value in text form is converted as a whole. Of a binary form only the texts in it are, wherever arrays, rows and ranges hold them, and the
-//! lengths before them are corrected. A binary form that is malformed is passed on as it is, for [`types::binary`] to refuse.
+//! lengths before them are corrected. A binary form that is malformed is passed on as it is, for [`types::value::binary`] to refuse.
 
 use std::sync::Arc;
 
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use common::user_types::UserTypes;
-use types::encodings::Charset;
 use types::error::ValueError;
+use types::text::encodings::Charset;
 
 use crate::session::SessionState;
 

@@ -17,8 +17,9 @@ pub mod firing;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use binder::bound::{BoundStatement, ConflictAction};
+use catalog::objects::triggers::Trigger;
 use catalog::objects::{Table, View};
-use catalog::triggers::Trigger;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
@@ -26,7 +27,6 @@ use functions::context::SessionSettings;
 use schema::schema_view::SchemaView;
 use schema::target_table::{self, TargetTable, watchers};
 use schema::write_set::RowEvent;
-use sql::bound::{BoundStatement, ConflictAction};
 use txn::deferred::{Task, What};
 
 use crate::constraints::unique_keys;

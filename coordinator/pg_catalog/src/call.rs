@@ -1,4 +1,4 @@
-//! Functions that the catalog answers, by name. The table of names, argument types and results is in `functions::library::catalog_information`.
+//! Functions that the catalog answers, by name. The table of names, argument types and results is in `functions::library::system::catalog_information`.
 //!
 //! An object that does not exist answers NULL unless PostgreSQL makes it an error. Kinds of objects that do not exist here (rules, statistics)
 //! answer NULL to whatever is asked of them.
@@ -12,8 +12,8 @@ mod transactions;
 
 use std::sync::Arc;
 
+use catalog::objects::privileges::{ObjectClass, Privileges};
 use catalog::objects::{Check, Enforcement, ForeignKey, Table, UniqueConstraint};
-use catalog::privileges::{ObjectClass, Privileges};
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
@@ -25,7 +25,7 @@ use schema::built_in::objects::{self, ListedIndex};
 use schema::built_in::{self, definitions, pg_type};
 use schema::names;
 use schema::privileges::{check_sequence as check_sequence_privileges, row_security};
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::context::SystemContext;
 use crate::{definition_text, partition_constraint, roles, routine_text, rows, view_text};

@@ -1,8 +1,8 @@
 //! The entry point of kernels: visibility of objects, the functions of `call`, the functions that wait for other nodes, and user-defined ones.
 
 use async_trait::async_trait;
-use catalog::privileges::Members;
-use catalog::roles::SIGNAL_BACKEND;
+use catalog::objects::privileges::Members;
+use catalog::objects::roles::SIGNAL_BACKEND;
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::Report;

@@ -27,7 +27,7 @@ use txn::exported_snapshots::Exporter;
 use txn::pending_notifications::Pending;
 use txn::sequences::{SequenceMemory, SequenceReader};
 use txn::transaction_numbers::TransactionNumbers;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::sizes::{self, Asked, Sizes};
 
@@ -198,8 +198,8 @@ impl SystemContext {
         if text.trim().is_empty() {
             return Err(Report::new(SqlState::SYNTAX_ERROR, format!("invalid type name \"{text}\"")));
         }
-        let written = sql::parse::parse_type(text).map_err(|error| Report { position: None, ..error })?;
-        match sql::bind::type_name::sql_type(&written, &self.settings).map_err(|error| error.report()) {
+        let written = syntax::parse::parse_type(text).map_err(|error| Report { position: None, ..error })?;
+        match binder::expr::type_name::sql_type(&written, &self.settings).map_err(|error| error.report()) {
             Ok(ty) => Ok(Some(ty.oid())),
             Err(error) if matches!(error.sqlstate, SqlState::UNDEFINED_OBJECT | SqlState::FEATURE_NOT_SUPPORTED) => {
                 Ok(lookup::own_type_named(text.trim().trim_start_matches("pg_catalog.").trim_matches('"')))

@@ -1,8 +1,10 @@
 //! Indexes and constraints as the SQL text that makes them: what `pg_get_indexdef` and `pg_get_constraintdef` answer.
 
+use binder::deparse::{DOMAIN, Definition, Deparser, Rows};
+use binder::pinning::readable;
+use catalog::objects::triggers::Trigger;
 use catalog::objects::{ForeignKey, Index, IndexColumn, ReferentialAction, Table};
 use catalog::state::CatalogState;
-use catalog::triggers::Trigger;
 use common::ids::{Oid, REFERENCE};
 use common::types::{Scalar, SqlType};
 use common::user_types::UserTypeKind;
@@ -10,12 +12,10 @@ use schema::built_in::objects::{ListedIndex, schema_name};
 use schema::names::qualified;
 use schema::operator_classes;
 use schema::storage_parameters::{OF_INDEXES, PARTITIONS};
-use sql::bind::deparse::{DOMAIN, Definition, Deparser, Rows};
-use sql::domain_syntax::VALUE;
-use sql::inheritance_syntax::ONLY;
-use sql::pinning::readable;
-use types::object_names::ObjectNames;
-use types::quoting::quote_ident;
+use syntax::ident::ONLY;
+use syntax::rewrite::domain::VALUE;
+use types::system::object_names::ObjectNames;
+use types::text::quoting::quote_ident;
 
 use crate::context::SystemContext;
 
@@ -133,7 +133,7 @@ pub(super) fn trigger(system: &SystemContext, owner: &TriggerOwner<'_>, trigger:
 /// The function with its arguments.
 pub(super) fn trigger_call(system: &SystemContext, trigger: &Trigger) -> String {
     let name = system.object_name(Scalar::Regproc, trigger.function.0);
-    let arguments: Vec<String> = trigger.arguments.iter().map(|argument| types::quoting::quote_literal(argument)).collect();
+    let arguments: Vec<String> = trigger.arguments.iter().map(|argument| types::text::quoting::quote_literal(argument)).collect();
     format!("{}({})", name.unwrap_or_default(), arguments.join(", "))
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use binder::schema::{ColumnInfo, RelationInfo, RelationKind};
 use catalog::objects::Sequence;
 use common::types::Scalar;
 use datafusion::datasource::provider_as_source;
@@ -14,7 +15,6 @@ use futures::future::BoxFuture;
 use query::context::StatementContext;
 use schema::built_in::definitions;
 use schema::schema_view::{SchemaView, SystemCatalog};
-use sql::schema::{ColumnInfo, RelationInfo, RelationKind};
 
 use crate::context::SystemContext;
 use crate::{provider, sequence_row};

@@ -8,8 +8,8 @@ use common::types::Scalar;
 use schema::built_in::definitions::PG_CATALOG;
 use schema::built_in::{functions, objects, pg_type};
 use schema::names;
-use types::object_names::ObjectNames;
-use types::quoting::quote_ident;
+use types::system::object_names::ObjectNames;
+use types::text::quoting::quote_ident;
 
 use crate::context::SystemContext;
 use crate::{roles, signatures};

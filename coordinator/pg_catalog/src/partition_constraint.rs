@@ -5,13 +5,13 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use binder::pinning::type_name;
+use catalog::objects::declarative_partitions::{PartitionBound, PartitionStrategy, RangeEnd};
 use catalog::objects::{Column, Table};
-use catalog::partitions::{PartitionBound, PartitionStrategy, RangeEnd};
 use common::datum::Datum;
 use common::types::Scalar;
-use sql::pinning::type_name;
 use types::format_settings::FormatSettings;
-use types::quoting::{quote_ident, quote_literal};
+use types::text::quoting::{quote_ident, quote_literal};
 
 use crate::context::SystemContext;
 use crate::definition_text::of_table;
@@ -118,7 +118,7 @@ fn whole_keys<'a>(columns: &'a [&'a Column]) -> impl Iterator<Item = String> + '
 
 /// A value with its type, unless it shows that by itself.
 fn literal(value: &Datum, column: &Column) -> String {
-    let text = types::text_output::to_text(value, column.ty, &FormatSettings::default());
+    let text = types::value::text_output::to_text(value, column.ty, &FormatSettings::default());
     match value {
         Datum::Int4(value) if column.ty.scalar == Scalar::Int4 && *value >= 0 => text,
         Datum::Numeric(_) if text.starts_with(|first: char| first.is_ascii_digit()) && text.contains('.') => text,

@@ -6,6 +6,7 @@ use arrow::array::{ArrayRef, UInt32Array};
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use async_trait::async_trait;
+use binder::schema::TABLE_OID;
 use common::array::{Array, Dimension};
 use common::columns::array_from;
 use common::datum::Datum;
@@ -18,7 +19,6 @@ use datafusion::logical_expr::{Expr, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use query::context::StatementContext;
 use schema::built_in::definitions::SystemRelation;
-use sql::schema::TABLE_OID;
 
 use crate::context::SystemContext;
 use crate::rows::{Reading, Row, RowSource, information_schema, partita, pg_catalog};

@@ -1,7 +1,7 @@
 //! Roles, and access lists as the catalog shows them.
 
-use catalog::privileges::{Acl, ObjectClass};
-use catalog::roles::BOOTSTRAP;
+use catalog::objects::privileges::{Acl, ObjectClass};
+use catalog::objects::roles::BOOTSTRAP;
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::Oid;

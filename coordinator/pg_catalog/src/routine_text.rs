@@ -2,10 +2,10 @@
 
 use std::fmt::Write as _;
 
-use catalog::routines::{AggregateKind, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility};
+use catalog::objects::routines::{AggregateKind, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility};
 use schema::built_in::objects;
 use schema::names;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::context::SystemContext;
 use crate::definition_text;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use catalog::routines::RoutineType;
+use catalog::objects::routines::RoutineType;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -10,7 +10,7 @@ use schema::built_in::functions::{self, Operator};
 use schema::built_in::objects;
 use schema::built_in::pg_type::type_oid;
 use schema::names;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::context::SystemContext;
 
@@ -100,7 +100,7 @@ pub(super) fn operator_of_types(system: &SystemContext, text: &str) -> Result<Op
     };
     let Some(symbol) = symbol(name) else { return Ok(None) };
     let is_it = |operator: &Operator| operator.symbol == symbol && (operator.left, operator.right) == operands;
-    let is_made = |made: &&Arc<catalog::operators::Operator>| {
+    let is_made = |made: &&Arc<catalog::objects::operators::Operator>| {
         let left = made.left.as_ref().map_or(0, |ty| type_oid(ty).0);
         made.name == symbol && (left, type_oid(&made.right).0) == operands && system.is_in_search_path(made.schema)
     };
@@ -122,7 +122,7 @@ pub(super) fn operator_text(system: &SystemContext, oid: Oid, with_types: bool) 
     Some(if is_only { operator.symbol.to_owned() } else { format!("pg_catalog.{}", operator.symbol) })
 }
 
-fn made_operator_text(system: &SystemContext, operator: &catalog::operators::Operator, with_types: bool) -> Option<String> {
+fn made_operator_text(system: &SystemContext, operator: &catalog::objects::operators::Operator, with_types: bool) -> Option<String> {
     let left = operator.left.as_ref().map(type_oid);
     let is_hidden = functions::is_built_in_operator(&operator.name, left, type_oid(&operator.right));
     let name = match system.is_in_search_path(operator.schema) && !is_hidden {
@@ -135,7 +135,7 @@ fn made_operator_text(system: &SystemContext, operator: &catalog::operators::Ope
 
 impl SystemContext {
     /// The functions that users made under a name, in the schema that it says or those of the search path.
-    pub(super) fn routines_named(&self, text: &str) -> Result<Vec<&catalog::routines::Routine>, Report> {
+    pub(super) fn routines_named(&self, text: &str) -> Result<Vec<&catalog::objects::routines::Routine>, Report> {
         let parts = names::split(text)?;
         let Some((name, schema)) = parts.split_last() else { return Ok(Vec::new()) };
         let is_there = |in_schema: Oid| match schema.last() {
@@ -146,7 +146,7 @@ impl SystemContext {
     }
 
     /// A function's name, with its schema unless a bare name finds it.
-    pub(super) fn routine_name(&self, routine: &catalog::routines::Routine) -> Option<String> {
+    pub(super) fn routine_name(&self, routine: &catalog::objects::routines::Routine) -> Option<String> {
         if self.is_in_search_path(routine.schema) {
             return Some(quote_ident(&routine.name));
         }

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use arrow::datatypes::{Field, Schema};
 use bytes::Bytes;
-use catalog::changes::Change;
-use catalog::databases::POSTGRES;
+use catalog::objects::databases::POSTGRES;
 use catalog::objects::{
     Check, Column, Enforcement, Index, IndexColumn, IndexScope, IndexState, Inheritance, Maintenance, Partition, PartitionMap,
     PartitionMethod, PartitionPolicy, Partitioning, Table, UniqueConstraint, Worker, WorkerState,
 };
+use catalog::state::changes::Change;
 use catalog::state::{CatalogState, PUBLIC_SCHEMA};
 use common::datum::Datum;
 use common::ids::{Epoch, GroupId, Oid, PartitionId, RelationId, Timestamp, WorkerId};
@@ -18,7 +18,7 @@ use functions::context::{CatalogLookup, SessionSettings};
 use partition::key::{KeyColumn, KeySchema};
 use schema::built_in::{definitions, pg_type};
 use schema::settings::Settings;
-use types::object_names::ObjectNames;
+use types::system::object_names::ObjectNames;
 
 use super::context::SystemContext;
 use super::host::PgCatalog;

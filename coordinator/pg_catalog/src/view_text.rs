@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use binder::deparse::Deparser;
 use catalog::objects::{Table, View, ViewQuery};
 use schema::schema_view;
-use sql::bind::deparse::Deparser;
 
 use crate::context::SystemContext;
 use crate::definition_text::with_names;

@@ -2,12 +2,12 @@
 
 use std::fmt::Write;
 
-use catalog::routines::{Aggregate, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Step};
+use catalog::objects::routines::{Aggregate, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Step};
 use common::error::Report;
 use common::types::{Scalar, SqlType};
-use functions::routines::concrete;
+use functions::resolve::routines::concrete;
 use schema::routine_signatures::called_type;
-use types::quoting::quote_literal;
+use types::text::quoting::quote_literal;
 
 /// The function behind an aggregate for an array of values, of rows if there are several for each row.
 pub(super) fn program(routine: &Routine, aggregate: &Aggregate, types: &[SqlType]) -> Result<Routine, Report> {

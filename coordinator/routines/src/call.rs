@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::future::Future;
 use std::sync::Arc;
 
-use catalog::routines::{Routine, RoutineArgument, RoutineKind, RoutineType};
+use binder::bound::{BoundCall, OutputColumn};
+use catalog::objects::routines::{Routine, RoutineArgument, RoutineKind, RoutineType};
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
@@ -22,8 +23,7 @@ use plpgsql::tree::{Fragment, VariableId};
 use plpgsql::{Returns, Signature};
 use schema::privileges::check_routine;
 use schema::routine_signatures::{self, inputs};
-use sql::bound::{BoundCall, OutputColumn};
-use sql::parse::parse_statements;
+use syntax::parse::parse_statements;
 
 use crate::aggregates;
 use crate::conversion::is_assignable;

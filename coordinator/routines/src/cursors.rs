@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use binder::bound::OutputColumn;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use executor::cursors::missing;
 use plpgsql::tree::{CursorQuery, Fragment, IntoClause, Movement, Query, Target, VariableId};
-use sql::bound::OutputColumn;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::interpreter::Interpreter;
 use crate::slots::Slot;

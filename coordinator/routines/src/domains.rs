@@ -1,6 +1,6 @@
 //! Arguments and results of functions that are of domains.
 
-use catalog::routines::RoutineType;
+use catalog::objects::routines::RoutineType;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;

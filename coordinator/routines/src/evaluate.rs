@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use arrow::datatypes::DataType;
-use catalog::routines::ArgumentMode;
+use binder::bound::{BoundCall, BoundStatement, OutputColumn};
+use catalog::objects::routines::ArgumentMode;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -15,10 +16,9 @@ use executor::session::SessionState;
 use functions::typed_expr::{DecimalForm, TypedExpr};
 use futures::future::BoxFuture;
 use plpgsql::tree::{Fragment, Part, Query, Target};
-use sql::bound::{BoundCall, BoundStatement, OutputColumn};
-use sql::parse::{ParsedStatement, Syntax, parse_statements};
-use sql::routine_syntax::RoutineStatement;
 use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Statement};
+use syntax::parse::{ParsedStatement, Syntax, parse_statements};
+use syntax::statement::routine::RoutineStatement;
 
 use crate::conversion::{convert, converted};
 use crate::instance::Bound;
@@ -136,7 +136,7 @@ impl Interpreter<'_> {
 
     /// Binds a text that sees the names of a fragment.
     fn bind(&self, text: &str, fragment: &Fragment) -> Result<Bound, Report> {
-        let parsed = if self.instance.is_generated { sql::parse::parse_generated(text) } else { parse_statements(text) }?;
+        let parsed = if self.instance.is_generated { syntax::parse::parse_generated(text) } else { parse_statements(text) }?;
         let [statement] = parsed.as_slice() else {
             return Err(Report::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{}\"", fragment.text)));
         };
@@ -204,9 +204,9 @@ impl Interpreter<'_> {
                 continue;
             }
             let names: Vec<String> = match argument {
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Identifier(ident))) => vec![sql::bind::ident_name(ident)],
+                FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Identifier(ident))) => vec![syntax::ident::ident_name(ident)],
                 FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::CompoundIdentifier(parts))) => {
-                    parts.iter().map(sql::bind::ident_name).collect()
+                    parts.iter().map(syntax::ident::ident_name).collect()
                 }
                 _ => Vec::new(),
             };

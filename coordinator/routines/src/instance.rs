@@ -77,7 +77,7 @@ impl Instance {
         }
         let fragments = program.fragments;
         let named =
-            |parts: &Vec<String>| sql::bind::collation::named_collation(&object_name(parts), &settings).map_err(|error| error.report());
+            |parts: &Vec<String>| binder::expr::collation::named_collation(&object_name(parts), &settings).map_err(|error| error.report());
         let collations =
             program.variables.iter().map(|variable| variable.collation.as_ref().map(named).transpose()).collect::<Result<_, _>>()?;
         Ok(Self { is_generated: false, name, program, declared, collations, bound: Mutex::new(vec![None; fragments]) })
@@ -109,8 +109,8 @@ fn declared_type(session: &SessionState, variable: &Variable, before: &[Declared
         DeclaredType::Record => plain(Scalar::Record.into())?,
         DeclaredType::Cursor | DeclaredType::Given => plain(Scalar::Text.into())?,
         DeclaredType::Named(text) => {
-            let tree = sql::parse::parse_type(text)?;
-            plain(sql::bind::type_name::sql_type(&tree, settings).map_err(|e| e.report())?)?
+            let tree = syntax::parse::parse_type(text)?;
+            plain(binder::expr::type_name::sql_type(&tree, settings).map_err(|e| e.report())?)?
         }
         DeclaredType::OfVariable(id, parts) => {
             let shape = before[id.0].shape;
@@ -149,8 +149,8 @@ fn object_name(parts: &[String]) -> ObjectName {
     ObjectName::from(parts.iter().map(|part| Ident::with_quote('"', part)).collect::<Vec<_>>())
 }
 
-fn relation(session: &SessionState, parts: &[String], settings: &SessionSettings) -> Result<Arc<sql::schema::RelationInfo>, Report> {
-    sql::find_relation(&object_name(parts), session.view().as_ref(), settings).map_err(|error| error.report())
+fn relation(session: &SessionState, parts: &[String], settings: &SessionSettings) -> Result<Arc<binder::schema::RelationInfo>, Report> {
+    binder::find_relation(&object_name(parts), session.view().as_ref(), settings).map_err(|error| error.report())
 }
 
 impl Declared {

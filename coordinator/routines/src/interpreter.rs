@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use binder::bound::OutputColumn;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::interrupt;
@@ -13,9 +14,8 @@ use functions::resolve::{self, Subscript};
 use functions::typed_expr::TypedExpr;
 use futures::future::BoxFuture;
 use plpgsql::tree::{Fragment, IntoClause, Part, Query, Statement, StatementKind, Target, VariableId};
-use sql::bound::OutputColumn;
 use txn::commit_phase;
-use types::record_text;
+use types::value::record_text;
 
 use crate::conversion::{convert, with_element};
 use crate::evaluate::{Outcome, add_context, in_sql};

@@ -7,7 +7,8 @@ use common::types::Scalar;
 use plpgsql::conditions;
 use plpgsql::tree::{Fragment, Level, Raise, RaiseOption, Raised};
 use schema::settings;
-use types::{object_names, text_output};
+use types::system::object_names;
+use types::value::text_output;
 
 use crate::interpreter::Interpreter;
 

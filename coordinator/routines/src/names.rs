@@ -10,7 +10,7 @@ use common::types::{Scalar, SqlType};
 use parking_lot::Mutex;
 use plpgsql::scope::Scope;
 use plpgsql::tree::{Conflict, VariableId};
-use sql::names::{NamedValue, Names, Preference};
+use syntax::variables::{NamedValue, Names, Preference};
 
 use crate::instance::Instance;
 use crate::slots::{Shape, Slot};

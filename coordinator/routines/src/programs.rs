@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use catalog::routines::Routine;
+use binder::bound::BoundCall;
+use catalog::objects::routines::Routine;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
@@ -14,7 +15,6 @@ use executor::session::SessionState;
 use executor::triggers::firing::Firing;
 use functions::routines::Invocation;
 use parking_lot::Mutex;
-use sql::bound::BoundCall;
 
 use crate::call::{self, Ready};
 use crate::trigger::{self, ReadyTrigger};

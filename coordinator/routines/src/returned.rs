@@ -7,7 +7,7 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::context::SessionSettings;
 use plpgsql::tree::{Fragment, Query};
-use types::record_text;
+use types::value::record_text;
 
 use crate::conversion::convert;
 use crate::evaluate::in_sql;

@@ -4,7 +4,7 @@ use common::composites::RowType;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::types::{Scalar, SqlType};
-use types::record_text;
+use types::value::record_text;
 
 /// What a variable can hold now.
 #[derive(Clone, Copy, Debug)]

@@ -129,7 +129,7 @@ fn transition_tables(session: &SessionState, firing: &Firing<'_>) -> Result<Tran
     for (name, rows) in [(&trigger.old_table, old), (&trigger.new_table, new)] {
         if let Some(name) = name {
             tables.rows.insert(name.clone(), shape);
-            tables.sources.insert(sql::names::rows_of(name), source_of(&types, rows)?);
+            tables.sources.insert(syntax::variables::rows_of(name), source_of(&types, rows)?);
         }
     }
     Ok(tables)
@@ -170,7 +170,7 @@ fn arguments(given: &[String], session: &SessionState) -> Result<Slot, Report> {
     let ty = SqlType::array_of(Scalar::Text.into());
     let quoted: Vec<String> = given.iter().map(|text| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))).collect();
     let bounds = given.len().checked_sub(1).map(|last| format!("[0:{last}]=")).unwrap_or_default();
-    let value = types::text_input::parse(&format!("{bounds}{{{}}}", quoted.join(",")), ty, session.settings.format());
+    let value = types::value::text_input::parse(&format!("{bounds}{{{}}}", quoted.join(",")), ty, session.settings.format());
     value.map(|value| Slot::Value(ty, value)).map_err(|error| error.report())
 }
 

@@ -71,7 +71,7 @@ impl CompiledKey {
         let (child_columns, child_types) = columns_of(child, &definition.columns).ok_or_else(gone)?;
         let (parent_columns, parent_types) = columns_of(&parent, &definition.referenced_columns).ok_or_else(gone)?;
         let cast = |from: SqlType, to: SqlType| -> Result<RowExpression, Report> {
-            let bound = sql::bind_expression("c", &[("c".to_owned(), from, None)], to, settings).map_err(|e| e.report())?;
+            let bound = binder::bind_expression("c", &[("c".to_owned(), from, None)], to, settings).map_err(|e| e.report())?;
             RowExpression::compile(&bound.expr, &[("t", &[from])], &[], to, settings)
         };
         let (mut conversions, mut assigned) = (Vec::new(), Vec::new());
@@ -189,7 +189,7 @@ fn shown(columns: &[(usize, String)], types: &[SqlType], values: &[Datum], forma
     let names: Vec<&str> = columns.iter().map(|(_, name)| name.as_str()).collect();
     let text = |(value, ty): (&Datum, &SqlType)| match value {
         Datum::Null => "null".to_owned(),
-        value => types::text_output::to_text(value, *ty, format),
+        value => types::value::text_output::to_text(value, *ty, format),
     };
     let values: Vec<String> = values.iter().zip(types).map(text).collect();
     format!("({})=({})", names.join(", "), values.join(", "))

@@ -3,7 +3,7 @@
 use common::error::Report;
 use common::sqlstate::SqlState;
 use sqlparser::ast::{Expr, Ident, ObjectName};
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 /// The schema, if given, and the name, both folded. A leading database name is dropped.
 pub fn split_name(name: &ObjectName) -> Result<(Option<String>, String), Report> {
@@ -66,7 +66,7 @@ pub fn split(text: &str) -> Result<Vec<String>, Report> {
 
 /// An expression of an index as errors show it: in parentheses, unless it is a column or a call.
 pub fn index_expression_text(text: &str) -> String {
-    match sql::parse::parse_expression(text) {
+    match syntax::parse::parse_expression(text) {
         Ok(Expr::Identifier(_) | Expr::Function(_)) => text.to_owned(),
         _ => format!("({text})"),
     }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use catalog::objects::Table;
-use catalog::partitions::{PartitionBound, PartitionKey, RangeEnd, RowKey};
+use catalog::objects::declarative_partitions::{PartitionBound, PartitionKey, RangeEnd, RowKey};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
@@ -12,7 +12,7 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use types::format_settings::FormatSettings;
-use types::quoting::quote_literal;
+use types::text::quoting::quote_literal;
 
 /// A partitioned table, as whoever writes to it sees it.
 pub struct PartitionRouter {
@@ -115,7 +115,7 @@ impl PartitionRouter {
         let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
         let text = |(value, column): (&Datum, &&catalog::objects::Column)| match value {
             Datum::Null => "null".to_owned(),
-            value => types::text_output::to_text(value, column.ty, format),
+            value => types::value::text_output::to_text(value, column.ty, format),
         };
         let values: Vec<String> = key.values.iter().zip(&columns).map(text).collect();
         let mut report = Report::new(SqlState::CHECK_VIOLATION, format!("no partition of relation \"{}\" found for row", table.name))
@@ -172,7 +172,7 @@ impl Membership {
 
 /// A value as PostgreSQL shows it in a bound.
 fn shown(value: &Datum, ty: SqlType) -> String {
-    let text = types::text_output::to_text(value, ty, &FormatSettings::default());
+    let text = types::value::text_output::to_text(value, ty, &FormatSettings::default());
     match value {
         Datum::Null => "NULL".to_owned(),
         Datum::Int4(_) if ty.scalar == Scalar::Int4 && !text.starts_with('-') => text,

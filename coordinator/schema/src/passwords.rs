@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use md5::{Digest, Md5};
 use ring::{digest, hmac, pbkdf2};
 use subtle::ConstantTimeEq;
-use types::encodings::to_hex;
+use types::text::encodings::to_hex;
 
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(4_096).expect("it is not zero");
 /// A verifier that a client supplies is compared with a password only up to this cost: nothing interrupts the computation.

@@ -1,24 +1,24 @@
 //! What the current role may do.
 //!
-//! A statement is bound for one role. Binding tells what it reads and writes ([`sql::accesses::Accesses`]), and [`refusal`] finds out there and then what of that the
+//! A statement is bound for one role. Binding tells what it reads and writes ([`binder::accesses::Accesses`]), and [`refusal`] finds out there and then what of that the
 //! role may not do: the statement keeps the answer, and gives it when it is run. Running one that is allowed costs nothing more, and for a superuser
 //! nothing is looked up. Functions that users made are asked about again when they run ([`check_routine`]): casts, domains and defaults call some without naming them.
 
 use std::sync::Arc;
 
+use binder::accesses::{Access, AccessKind, Accesses};
+use binder::bound::Bound;
+use binder::schema::{RowPolicy, RowSecurity};
 use catalog::objects::ViewQuery;
-use catalog::policies::Policy;
-use catalog::privileges::{Acl, AclItem, Members, ObjectClass, PUBLIC, Privileges};
-use catalog::roles::{BOOTSTRAP, FIRST_USER_OID, READ_ALL_DATA, WRITE_ALL_DATA};
+use catalog::objects::policies::Policy;
+use catalog::objects::privileges::{Acl, AclItem, Members, ObjectClass, PUBLIC, Privileges};
+use catalog::objects::roles::{BOOTSTRAP, FIRST_USER_OID, READ_ALL_DATA, WRITE_ALL_DATA};
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use sql::accesses::{Access, AccessKind, Accesses};
-use sql::bound::Bound;
-use sql::schema::{RowPolicy, RowSecurity};
 
 use crate::built_in::{functions, lookup};
 use crate::schema_view::{has_option, query_info};
@@ -230,11 +230,11 @@ pub fn check_language(state: &CatalogState, role: Oid, language: &str) -> Result
 }
 
 /// What messages call a routine.
-pub fn routine_kind(routine: &catalog::routines::Routine) -> &'static str {
+pub fn routine_kind(routine: &catalog::objects::routines::Routine) -> &'static str {
     match routine.kind {
-        catalog::routines::RoutineKind::Procedure => "procedure",
-        catalog::routines::RoutineKind::Aggregate => "aggregate",
-        catalog::routines::RoutineKind::Function => "function",
+        catalog::objects::routines::RoutineKind::Procedure => "procedure",
+        catalog::objects::routines::RoutineKind::Aggregate => "aggregate",
+        catalog::objects::routines::RoutineKind::Function => "function",
     }
 }
 

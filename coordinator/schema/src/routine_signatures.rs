@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use catalog::operators::{CastMethod, Operator};
-use catalog::routines::{ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType};
+use catalog::objects::operators::{CastMethod, Operator};
+use catalog::objects::routines::{ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType};
 use catalog::state::CatalogState;
 use common::composites::{RowDefinition, RowType};
 use common::ids::Oid;
 use common::ranges::RangeKind;
 use common::types::{Scalar, SqlType};
-use functions::casts::made::{MadeCast, MadeCasts, Method};
 use functions::context::CastContext;
 use functions::routines::{Callee, Parameter, Routine as Callable, Routines};
+use functions::user_casts::{Method, UserCast, UserCasts};
 
 use crate::built_in::functions::name as function_name;
 
@@ -46,23 +46,23 @@ fn with_changed(mut routines: Routines, state: &CatalogState, changed: impl Into
             CastMethod::Function(oid) => Method::Function(callee(oid)?, state.routine(oid).map_or(1, |routine| routine.inputs().count())),
         };
         let context = match cast.context {
-            catalog::operators::CastContext::Implicit => CastContext::Implicit,
-            catalog::operators::CastContext::Assignment => CastContext::Assignment,
-            catalog::operators::CastContext::Explicit => CastContext::Explicit,
+            catalog::objects::operators::CastContext::Implicit => CastContext::Implicit,
+            catalog::objects::operators::CastContext::Assignment => CastContext::Assignment,
+            catalog::objects::operators::CastContext::Explicit => CastContext::Explicit,
         };
-        Some(MadeCast { from: cast.from, to: cast.to, context, method })
+        Some(UserCast { from: cast.from, to: cast.to, context, method })
     });
-    let casts = MadeCasts::new(casts.chain(of_typed_tables(state)));
+    let casts = UserCasts::new(casts.chain(of_typed_tables(state)));
     let operators: Vec<_> = operators.collect();
     routines.with_operators(operators, casts)
 }
 
 /// The rows of a table that was made of a type are that type's.
-fn of_typed_tables(state: &CatalogState) -> impl Iterator<Item = MadeCast> + '_ {
+fn of_typed_tables(state: &CatalogState) -> impl Iterator<Item = UserCast> + '_ {
     state.typed_tables().filter_map(|table| {
         let to = state.user_type(table.of_type?)?.value_type();
         let from = state.user_types().of_relation(table.oid)?.value_type();
-        Some(MadeCast { from, to, context: CastContext::Implicit, method: Method::Relabel })
+        Some(UserCast { from, to, context: CastContext::Implicit, method: Method::Relabel })
     })
 }
 

@@ -4,9 +4,13 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
 use arrow::datatypes::{Field, Schema};
+use binder::bound::ViewCheck;
+use binder::schema::{
+    CatalogView, CheckOption, ColumnInfo, InsteadOf, RelationInfo, RelationKind, RowSecurity, UniqueKey, ViewInfo, ViewUse,
+};
 use catalog::dependencies::Dependencies;
+use catalog::objects::roles::BOOTSTRAP;
 use catalog::objects::{Enforcement, Generated, Sequence, Table, View, ViewQuery};
-use catalog::roles::BOOTSTRAP;
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::{FIRST_USER_OID, Oid};
@@ -16,10 +20,8 @@ use datafusion::datasource::provider_as_source;
 use functions::context::SessionSettings;
 use functions::routines::Routines;
 use parking_lot::Mutex;
-use query::table::PartitaTable;
-use query::table_tree::TableTree;
-use sql::bound::ViewCheck;
-use sql::schema::{CatalogView, CheckOption, ColumnInfo, InsteadOf, RelationInfo, RelationKind, RowSecurity, UniqueKey, ViewInfo, ViewUse};
+use query::access::table::PartitaTable;
+use query::access::table_tree::TableTree;
 
 use crate::built_in::lookup;
 use crate::partition_routing::PartitionRouter;
@@ -218,9 +220,9 @@ impl SchemaView {
             default: c.default.clone().filter(|_| c.generated != Some(Generated::Stored)).or_else(|| self.domain_default(c.domain?)),
             generation: c.default.clone().filter(|_| c.generated == Some(Generated::Stored)),
             generated: c.generated.map(|generated| match generated {
-                Generated::Stored => sql::schema::Generated::Stored,
-                Generated::IdentityAlways => sql::schema::Generated::IdentityAlways,
-                Generated::IdentityByDefault => sql::schema::Generated::IdentityByDefault,
+                Generated::Stored => binder::schema::Generated::Stored,
+                Generated::IdentityAlways => binder::schema::Generated::IdentityAlways,
+                Generated::IdentityByDefault => binder::schema::Generated::IdentityByDefault,
             }),
         });
         let unique_keys = table.uniques.iter().map(|u| UniqueKey {
@@ -287,7 +289,7 @@ pub fn check_option(view: &View) -> Option<CheckOption> {
 
 /// What its triggers carry out in its place.
 fn instead_of(view: &View) -> InsteadOf {
-    let has = |fires: fn(&catalog::triggers::TriggerEvents) -> bool| {
+    let has = |fires: fn(&catalog::objects::triggers::TriggerEvents) -> bool| {
         view.triggers.iter().any(|trigger| trigger.is_instead && trigger.is_enabled && fires(&trigger.events))
     };
     InsteadOf { insert: has(|events| events.insert), update: has(|events| events.update), delete: has(|events| events.delete) }

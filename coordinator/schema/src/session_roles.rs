@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use catalog::roles::{BOOTSTRAP, Role};
+use catalog::objects::roles::{BOOTSTRAP, Role};
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid};

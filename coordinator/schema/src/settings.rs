@@ -14,18 +14,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use catalog::roles::FIRST_USER_OID;
+use catalog::objects::roles::FIRST_USER_OID;
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::sqlstate::SqlState;
 
+use binder::accesses::Accesses;
 pub use common::version::SERVER_VERSION;
 use functions::context::SessionSettings;
 use query::freshness::IndexFreshness;
-use sql::accesses::Accesses;
-use types::encodings::Charset;
 use types::format_settings::FormatSettings;
 use types::settings_text;
+use types::text::encodings::Charset;
 
 use self::registry::{Definition, Kind, REGISTRY, definition};
 pub use self::values::parse_bool;
@@ -193,7 +193,7 @@ impl Settings {
     /// A statement's text as the standard writes strings: without escapes, unless `standard_conforming_strings` is off.
     pub fn statement_text<'t>(&self, text: &'t str) -> Cow<'t, str> {
         match self.values.get("standard_conforming_strings").map(String::as_str) {
-            Some("off") => sql::escape_strings::conforming(text),
+            Some("off") => syntax::lexer::escape_strings::conforming(text),
             _ => Cow::Borrowed(text),
         }
     }

@@ -8,11 +8,12 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use binder::bound::ViewCheck;
 use bytes::Bytes;
+use catalog::objects::triggers::Trigger;
 use catalog::objects::{Enforcement, Generated, Index, IndexColumn, IndexScope, Maintenance, PartitionMap, Table};
-use catalog::shadow::own_name;
 use catalog::state::CatalogState;
-use catalog::triggers::Trigger;
+use catalog::state::pending::own_name;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::{CatalogVersion, Oid};
@@ -25,7 +26,6 @@ use partition::bounds::Bounds;
 use query::row_expression::RowExpression;
 use query::stored_expression::IndexedValues;
 use rpc::worker_api::{LockMode, Precondition};
-use sql::bound::ViewCheck;
 use types::format_settings::FormatSettings;
 
 use crate::foreign_keys::TableKeys;
@@ -41,7 +41,7 @@ pub struct CompiledCheck {
 
 /// What a type's domains want of its values, ready to run; `None`: nothing.
 pub fn guard(ty: SqlType, domain: Option<Oid>, settings: &SessionSettings) -> Result<Option<Guard>, Report> {
-    let conditions = sql::domain_conditions(ty, domain, settings).map_err(|e| e.report())?;
+    let conditions = binder::domain_conditions(ty, domain, settings).map_err(|e| e.report())?;
     Ok(conditions.map(|conditions| Guard::new(Arc::new(conditions), settings)))
 }
 
@@ -139,7 +139,7 @@ impl TargetTable {
         let mut checks = Vec::with_capacity(table.checks.len());
         let reader = LazyCell::new(|| settings.for_definition());
         for check in &table.checks {
-            let expr = sql::bind_expression(&check.expression, &names, Scalar::Bool.into(), &reader).map_err(|e| e.report())?;
+            let expr = binder::bind_expression(&check.expression, &names, Scalar::Bool.into(), &reader).map_err(|e| e.report())?;
             let types: Vec<SqlType> = names.iter().map(|(_, ty, _)| *ty).collect();
             checks.push(CompiledCheck {
                 name: check.name.clone(),
@@ -154,7 +154,7 @@ impl TargetTable {
         let mut generated = Vec::new();
         for (at, column) in table.visible_columns().enumerate().filter(|(_, c)| c.generated == Some(Generated::Stored)) {
             let text = column.default.as_deref().unwrap_or("NULL");
-            let bound = sql::bind_expression(text, &names, column.ty, &reader).map_err(|e| e.report())?;
+            let bound = binder::bind_expression(text, &names, column.ty, &reader).map_err(|e| e.report())?;
             generated.push((at, RowExpression::compile(&bound.expr, &[("t", &types)], &[], column.ty, settings)?));
         }
         let mut sync_indexes = Vec::new();
@@ -340,7 +340,7 @@ impl TargetTable {
             if value.is_null() {
                 return "null".to_owned();
             }
-            let text = types::text_output::to_text(value, column.ty, format);
+            let text = types::value::text_output::to_text(value, column.ty, format);
             match text.char_indices().nth(SHOWN_MAX) {
                 Some((cut, _)) => format!("{}...", &text[..cut]),
                 None => text,
@@ -481,9 +481,9 @@ impl TargetTable {
         let text = |(value, ty): (&Datum, SqlType)| match value {
             Datum::Null => "null".to_owned(),
             // A key has values without the form that their type gives them.
-            value => match types::typmod::apply_typmod(value.clone(), ty, true) {
-                Ok(value) => types::text_output::to_text(&value, ty, format),
-                Err(_) => types::text_output::to_text(value, ty, format),
+            value => match types::value::typmod::apply_typmod(value.clone(), ty, true) {
+                Ok(value) => types::value::text_output::to_text(&value, ty, format),
+                Err(_) => types::value::text_output::to_text(value, ty, format),
             },
         };
         let texts: Vec<String> = values.iter().zip(types).map(text).collect();

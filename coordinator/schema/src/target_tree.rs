@@ -1,11 +1,12 @@
 //! The tables whose rows a statement changes when it names one: that table, and those that inherit from it.
 //!
-//! A plan gives the named table's columns of each row, and the oid of the row's own table ([`sql::bound::ROW_IDENTITY`]). The row is then changed as one
+//! A plan gives the named table's columns of each row, and the oid of the row's own table ([`binder::bound::ROW_IDENTITY`]). The row is then changed as one
 //! of that table, with its own constraints, indexes and triggers; its other columns stay.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use binder::bound::{ConflictAction, OnConflict, ViewCheck};
 use catalog::objects::{Enforcement, UniqueConstraint};
 use catalog::state::CatalogState;
 use common::datum::Datum;
@@ -15,7 +16,6 @@ use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::logical_expr::Expr;
 use functions::context::SessionSettings;
-use sql::bound::{ConflictAction, OnConflict, ViewCheck};
 use types::format_settings::FormatSettings;
 
 use crate::partition_routing::PartitionRouter;

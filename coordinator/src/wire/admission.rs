@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use catalog::privileges::{ObjectClass, Privileges};
-use catalog::roles::Role;
+use catalog::objects::privileges::{ObjectClass, Privileges};
+use catalog::objects::roles::Role;
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Oid;

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::BytesMut;
-use catalog::roles::{BOOTSTRAP, Role, RoleChange};
+use catalog::objects::roles::{BOOTSTRAP, Role};
+use catalog::state::changes::RoleChange;
 use common::error::Report;
 use common::ids::CatalogVersion;
 use common::sqlstate::SqlState;
@@ -196,7 +197,7 @@ async fn learn_newest_roles(coordinator: &Coordinator) {
     }
     let learning = async {
         // An empty proposal returns the newest version.
-        let newest = coordinator.catalog.propose(CatalogVersion(u64::MAX), catalog::changes::serialize(&[])).await?;
+        let newest = coordinator.catalog.propose(CatalogVersion(u64::MAX), catalog::state::changes::serialize(&[])).await?;
         coordinator.cache.wait_for(newest, CATALOG_WAIT).await?;
         Ok::<(), Report>(())
     };

@@ -12,7 +12,7 @@ use schema::settings::Keepalive;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
-use types::encodings::Charset;
+use types::text::encodings::Charset;
 
 use crate::wire::messages::{Incoming, decode, fields};
 use crate::wire::socket::{Hangup, Socket};

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use arrow::array::{Array, RecordBatch};
+use binder::bound::OutputColumn;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use executor::copy::copy_in::CopyIn;
@@ -15,10 +16,9 @@ use executor::session::SessionState;
 use futures::StreamExt;
 use pgwire::messages::copy::{CopyDone, CopyInResponse, CopyOutResponse};
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
-use sql::bound::OutputColumn;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use types::copy::{CopyFormat, CopyOptions, CopyWriter};
-use types::encodings::Charset;
+use types::text::encodings::Charset;
 
 use crate::wire::client::Client;
 use crate::wire::connection::{ConnectionError, FLUSH_BYTES};

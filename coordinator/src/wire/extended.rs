@@ -17,9 +17,10 @@ use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{Bind, BindComplete, CloseComplete, Execute, Parse, ParseComplete};
 use schema::target_table::check_parameters;
-use sql::parse::ParsedStatement;
+use syntax::parse::ParsedStatement;
 use types::error::ValueError;
-use types::{binary, object_names, text_input};
+use types::system::object_names;
+use types::value::{binary, text_input};
 
 use crate::utility;
 use crate::wire::client::Client;
@@ -114,7 +115,11 @@ impl Client {
     fn parameter(&self, at: usize, bytes: Option<&Bytes>, ty: SqlType, is_binary: bool) -> Result<Datum, Report> {
         let Some(bytes) = bytes else { return Ok(Datum::Null) };
         let parse = |bytes: &[u8]| {
-            if is_binary { binary::parse(bytes, ty) } else { binary::read_text(bytes).and_then(|text| self.text_parameter(text, ty)) }
+            if is_binary {
+                binary::parse(bytes, ty)
+            } else {
+                types::text::utf8::read_text(bytes).and_then(|text| self.text_parameter(text, ty))
+            }
         };
         let value = match Transcoder::of(&self.session) {
             Some(transcoder) => transcoder.decode(bytes, ty, is_binary).and_then(|bytes| parse(&bytes)),

@@ -5,9 +5,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use bytes::BytesMut;
 use common::error::Report;
 use pgwire::messages::{DecodeContext, PgWireFrontendMessage};
-use types::binary::read_text;
-use types::encodings::Charset;
 use types::error::ValueError;
+use types::text::encodings::Charset;
+use types::text::utf8::read_text;
 
 use crate::wire::connection::{ConnectionError, HEADER_BYTES};
 

@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use catalog::roles::BOOTSTRAP;
+use catalog::objects::roles::BOOTSTRAP;
 use catalog::state::CatalogState;
 use ipnet::IpNet;
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use binder::bound::{BoundStatement, OutputColumn};
 use bytes::BufMut;
 use common::datum::Datum;
 use common::error::Report;
@@ -13,7 +14,6 @@ use executor::result::{Rows, RowsTag, StatementResult};
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::extendedquery::PortalSuspended;
 use pgwire::messages::response::CommandComplete;
-use sql::bound::{BoundStatement, OutputColumn};
 
 use crate::wire::client::Client;
 use crate::wire::connection::Connection;

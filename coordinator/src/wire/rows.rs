@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, RecordBatch};
+use binder::bound::OutputColumn;
 use common::columns::{self, cell_field};
 use common::datum::Datum;
 use common::error::{Report, SqlError};
@@ -13,9 +14,9 @@ use executor::result::{Rows, StoredRows};
 use executor::session::SessionState;
 use executor::transcoder::Transcoder;
 use futures::StreamExt;
-use sql::bound::OutputColumn;
 use types::format_settings::FormatSettings;
-use types::{binary, object_names, text_output};
+use types::system::object_names;
+use types::value::{binary, text_output};
 
 use crate::wire::connection::{Connection, FLUSH_BYTES};
 use crate::wire::guard::{Failure, Guard};

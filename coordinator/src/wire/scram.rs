@@ -97,7 +97,7 @@ impl Exchange {
 }
 
 fn text(message: &[u8]) -> Result<&str, Report> {
-    types::binary::read_text(message).map_err(|_| malformed("The message is not text."))
+    types::text::utf8::read_text(message).map_err(|_| malformed("The message is not text."))
 }
 
 fn attribute<'a>(found: Option<&'a str>, prefix: &str) -> Result<&'a str, Report> {

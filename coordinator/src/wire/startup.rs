@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use catalog::roles::Role;
+use catalog::objects::roles::Role;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use pgwire::messages::PgWireBackendMessage;
@@ -11,7 +11,7 @@ use pgwire::messages::response::SslResponse;
 use pgwire::messages::startup::{Authentication, NegotiateProtocolVersion};
 use rpc::coordinator_api::SessionTls;
 use txn::coordinator::Coordinator;
-use types::text_input::truncate_name;
+use types::value::text_input::truncate_name;
 
 use crate::wire::authentication::Access;
 use crate::wire::connection::{Connection, ConnectionError};

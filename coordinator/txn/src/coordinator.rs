@@ -208,8 +208,8 @@ impl Coordinator {
     }
 
     /// Makes schema changes and waits until this coordinator sees them.
-    pub async fn propose(&self, base: CatalogVersion, changes: &[catalog::changes::Change]) -> Result<CatalogVersion, Report> {
-        let version = self.catalog.propose(base, catalog::changes::serialize(changes)).await?;
+    pub async fn propose(&self, base: CatalogVersion, changes: &[catalog::state::changes::Change]) -> Result<CatalogVersion, Report> {
+        let version = self.catalog.propose(base, catalog::state::changes::serialize(changes)).await?;
         self.cache.wait_for(version, CATALOG_WAIT).await?;
         Ok(version)
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use catalog::databases::{BEING_DROPPED, Database};
+use catalog::objects::databases::{BEING_DROPPED, Database};
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
@@ -92,7 +92,7 @@ impl Coordinator {
         let is_known = |state: &CatalogState| state.database_named(name).is_some();
         if !is_known(&self.cache.current()) {
             // Another coordinator may just have made it: an empty proposal answers the newest version.
-            let newest = self.catalog.propose(CatalogVersion(u64::MAX), catalog::changes::serialize(&[])).await?;
+            let newest = self.catalog.propose(CatalogVersion(u64::MAX), catalog::state::changes::serialize(&[])).await?;
             self.cache.wait_for(newest, CATALOG_WAIT).await?;
         }
         let mut versions = self.cache.subscribe();

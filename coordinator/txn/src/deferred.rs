@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::objects::ReferentialAction;
-use catalog::triggers::ConstraintTiming;
+use catalog::objects::triggers::ConstraintTiming;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;

@@ -1,7 +1,7 @@
 //! Schema changes inside a transaction.
 //!
 //! They are kept in the session, which binds its statements against the catalog with them applied. Workers learn what they must know of new tables and
-//! indexes through the transaction's shadow ([`catalog::shadow`]). The end of the transaction publishes all of it in one step, together with the rows, or
+//! indexes through the transaction's shadow ([`catalog::state::pending`]). The end of the transaction publishes all of it in one step, together with the rows, or
 //! discards it.
 //!
 //! Who changes a table has it locked (see the crate `ddl`); others that write it, or change it too, wait. What two transactions could change all the same gives the
@@ -12,11 +12,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use catalog::changes::Change;
 use catalog::error::CatalogError;
 use catalog::objects::{Index, Table};
-use catalog::shadow::{Prepared, Step};
 use catalog::state::CatalogState;
+use catalog::state::changes::Change;
+use catalog::state::pending::{Prepared, Step};
 use catalog::transaction_state::TransactionState;
 use common::error::Report;
 use common::fail_point;

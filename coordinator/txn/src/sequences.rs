@@ -15,10 +15,10 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::changes::Change;
 use catalog::objects::{Sequence, SequencePosition};
 use catalog::sequences::{self, Stand};
 use catalog::state::CatalogState;
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;

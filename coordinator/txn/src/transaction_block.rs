@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use catalog::triggers::ConstraintTiming;
+use catalog::objects::triggers::ConstraintTiming;
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid, RelationId, Timestamp, WorkerId};
 use common::sqlstate::SqlState;

@@ -10,7 +10,7 @@ use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::Accumulator;
-use types::order::compare;
+use types::value::order::compare;
 
 use super::udf::{Plan, packed, row_of, unpacked};
 use crate::error::raise;

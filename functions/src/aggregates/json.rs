@@ -4,7 +4,7 @@ use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use types::error::ValueError;
-use types::json_parse;
+use types::json::parse;
 
 use super::rows::RowState;
 use super::table::{RowKind, Shape};
@@ -51,7 +51,7 @@ impl RowState for Documents {
             let Some(Datum::Text(key)) = args.first() else {
                 return fail(SqlState::INVALID_PARAMETER_VALUE, "field name must not be null");
             };
-            json_parse::write_string(key, &mut member);
+            parse::write_string(key, &mut member);
             member.push_str(" : ");
             member.push_str(document(args.get(1)));
         } else {
@@ -76,7 +76,7 @@ impl RowState for Documents {
         let Some(members) = &self.text else { return Ok(Datum::Null) };
         let members = members.strip_prefix(LINE).unwrap_or(members);
         let text = if self.object { format!("{{ {members} }}") } else { format!("[{members}]") };
-        Ok(Datum::Text(if self.binary { json_parse::to_jsonb(&text)? } else { text }))
+        Ok(Datum::Text(if self.binary { parse::to_jsonb(&text)? } else { text }))
     }
 
     fn size(&self) -> usize {

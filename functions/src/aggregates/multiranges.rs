@@ -1,12 +1,11 @@
 //! `range_agg` and `range_intersect_agg`.
 
 use common::datum::Datum;
-
 use common::ranges::RangeKind;
 use common::types::{Scalar, SqlType};
 use types::error::ValueError;
-use types::multirange::{self, Multirange};
-use types::range;
+use types::value::multirange::{self, Multirange};
+use types::value::range;
 
 use super::rows::RowState;
 use super::table::{RowKind, Shape};

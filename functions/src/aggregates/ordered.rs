@@ -3,8 +3,8 @@
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
+use types::datetime::interval;
 use types::error::ValueError;
-use types::interval;
 
 use super::rows::RowState;
 use super::table::{RowKind, Shape};
@@ -96,7 +96,7 @@ impl Sorted {
         let mut start = 0;
         for end in 1..=self.values.len() {
             if end == self.values.len()
-                || !types::order::compare(&self.values[end], &self.values[start], self.ty, None).is_ok_and(|order| order.is_eq())
+                || !types::value::order::compare(&self.values[end], &self.values[start], self.ty, None).is_ok_and(|order| order.is_eq())
             {
                 if end - start > best.0 {
                     best = (end - start, &self.values[start]);

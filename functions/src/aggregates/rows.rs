@@ -4,13 +4,13 @@ use common::array::Dimension;
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use types::array;
 use types::error::ValueError;
+use types::value::array;
+use types::value::order::compare;
 
 use super::table::{RowKind, Shape};
 use crate::definition::fail;
 use crate::sizes::{row_bytes, value_bytes};
-use types::order::compare;
 
 /// The running state of one aggregate over one group.
 pub(crate) trait RowState: Send + Sync + std::fmt::Debug {
@@ -74,7 +74,7 @@ impl RowState for FoldedBits {
     fn update(&mut self, args: &[Datum]) -> Result<(), ValueError> {
         match (&self.value, args.first()) {
             (_, None | Some(Datum::Null)) => {}
-            (Datum::Text(a), Some(Datum::Text(b))) => self.value = types::bits::combine(a, b, self.verb, self.op)?,
+            (Datum::Text(a), Some(Datum::Text(b))) => self.value = types::text::bits::combine(a, b, self.verb, self.op)?,
             (_, Some(first)) => self.value = first.clone(),
         }
         Ok(())

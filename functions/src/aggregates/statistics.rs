@@ -6,8 +6,8 @@ use common::numeric::Numeric;
 use common::types::{Scalar, SqlType};
 use num_bigint::BigInt;
 use num_traits::{Signed, Zero};
-use types::decimal;
 use types::error::ValueError;
+use types::numeric::decimal;
 
 use super::rows::RowState;
 use super::table::{RowKind, Shape};

@@ -11,8 +11,9 @@ use common::types::{Scalar, SqlType};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::{Accumulator, GroupsAccumulator};
 use num_traits::ToPrimitive;
+use types::datetime::interval;
 use types::error::ValueError;
-use types::{decimal, interval};
+use types::numeric::decimal;
 
 use super::rows::RowState;
 use super::table::{RowKind, Shape};

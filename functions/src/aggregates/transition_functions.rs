@@ -3,8 +3,8 @@
 use common::datum::Datum;
 use common::numeric::Numeric;
 use common::sqlstate::SqlState;
-use types::decimal;
 use types::error::ValueError;
+use types::numeric::decimal;
 
 use crate::aggregates::statistics::{REGRESSIONS, moments_step};
 use crate::definition::{Args, Definition, fail, row};

@@ -12,8 +12,10 @@ use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, Date32Type, Decimal128Type, TimestampMicrosecondType};
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
+use types::datetime;
 use types::error::ValueError;
-use types::{datetime, decimal, text_output};
+use types::numeric::decimal;
+use types::value::text_output;
 
 use super::paths;
 use super::values::{CastEnvironment, cast_value};

@@ -5,10 +5,13 @@ use common::datum::Datum;
 use common::numeric::Numeric;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use types::datetime;
 use types::error::ValueError;
 use types::format_settings::FormatSettings;
-use types::json_parse::{self, Json};
-use types::{bits, datetime, decimal, record_text, text_input, text_output, typmod};
+use types::json::parse::{self, Json};
+use types::numeric::decimal;
+use types::text::bits;
+use types::value::{record_text, text_input, text_output, typmod};
 
 use super::paths;
 use crate::definition::fail;
@@ -54,7 +57,7 @@ fn convert(value: &Datum, from: SqlType, to: SqlType, env: &CastEnvironment<'_>)
         return time;
     }
     match (value, from.scalar, to.scalar) {
-        (Datum::Text(text), Scalar::Json, Scalar::Jsonb) => Ok(Datum::Text(json_parse::to_jsonb(text)?)),
+        (Datum::Text(text), Scalar::Json, Scalar::Jsonb) => Ok(Datum::Text(parse::to_jsonb(text)?)),
         (Datum::Text(text), Scalar::Jsonb, Scalar::Json) => Ok(Datum::Text(text.clone())),
         (Datum::Text(text), Scalar::Jsonb, _) => jsonb_to(text, to, env),
         (Datum::Text(text), Scalar::Char, Scalar::Int4) => Ok(Datum::Int4(i32::from(text_input::byte_of_char(text).cast_signed()))),
@@ -74,13 +77,17 @@ fn convert(value: &Datum, from: SqlType, to: SqlType, env: &CastEnvironment<'_>)
             Err(_) => Err(ValueError::out_of_range("\"char\"")),
         },
         (Datum::Bytea(range), Scalar::Range(kind), Scalar::Multirange(_)) => {
-            let ranges = types::range::from_bytes(range, kind).unwrap_or_default();
-            Ok(Datum::Bytea(types::multirange::to_bytes(&types::multirange::make(vec![ranges], kind)?).into()))
+            let ranges = types::value::range::from_bytes(range, kind).unwrap_or_default();
+            Ok(Datum::Bytea(types::value::multirange::to_bytes(&types::value::multirange::make(vec![ranges], kind)?).into()))
         }
-        (Datum::Bytea(address), Scalar::Macaddr, Scalar::Macaddr8) => Ok(Datum::Bytea(types::macaddr8::of_macaddr(address).into())),
-        (Datum::Bytea(address), Scalar::Macaddr8, Scalar::Macaddr) => Ok(Datum::Bytea(types::macaddr8::to_macaddr(address)?.into())),
+        (Datum::Bytea(address), Scalar::Macaddr, Scalar::Macaddr8) => {
+            Ok(Datum::Bytea(types::network::macaddr8::of_macaddr(address).into()))
+        }
+        (Datum::Bytea(address), Scalar::Macaddr8, Scalar::Macaddr) => {
+            Ok(Datum::Bytea(types::network::macaddr8::to_macaddr(address)?.into()))
+        }
         (Datum::Bytea(figure), Scalar::Geometry(from), Scalar::Geometry(to)) => crate::library::geometry::cast(figure, from, to),
-        (Datum::Bytea(number), Scalar::Xid8, Scalar::Xid) => Ok(Datum::Oid(types::transaction_ids::long_from_bytes(number) as u32)),
+        (Datum::Bytea(number), Scalar::Xid8, Scalar::Xid) => Ok(Datum::Oid(types::system::transaction_ids::long_from_bytes(number) as u32)),
         (Datum::Bytea(row), _, Scalar::Row(of)) if from.scalar.is_row() => cast_record(row, of.definition(), env),
         _ => fail(SqlState::CANNOT_COERCE, format!("cannot cast type {from} to {to}")),
     }
@@ -194,7 +201,7 @@ fn numeric_to(value: &Numeric, to: Scalar) -> Result<Option<Datum>, ValueError> 
 }
 
 fn jsonb_to(text: &str, to: SqlType, env: &CastEnvironment<'_>) -> Result<Datum, ValueError> {
-    let json = json_parse::parse_jsonb(text)?;
+    let json = parse::parse_jsonb(text)?;
     let wrong = |kind: &str| fail(SqlState::INVALID_PARAMETER_VALUE, format!("cannot cast jsonb {kind} to type {to}"));
     match (&json, to.scalar) {
         (Json::Bool(value), Scalar::Bool) => return Ok(Datum::Bool(*value)),

@@ -3,7 +3,7 @@
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use types::error::ValueError;
-use types::{bits, strings};
+use types::text::{bits, strings};
 
 use crate::definition::{Args, Definition, fail, row, text};
 

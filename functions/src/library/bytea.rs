@@ -3,7 +3,7 @@
 use common::datum::Datum;
 use md5::Digest as _;
 use sha2::digest::Digest;
-use types::{bytes, encodings};
+use types::text::{bytes, encodings};
 
 use crate::definition::{Definition, row, text};
 

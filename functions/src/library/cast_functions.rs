@@ -4,8 +4,10 @@ use common::datum::Datum;
 use common::numeric::Numeric;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use types::datetime::interval_text;
 use types::error::ValueError;
-use types::{bits, interval_text, typmod};
+use types::text::bits;
+use types::value::typmod;
 
 use crate::context::CastContext;
 use crate::definition::{Args, Build, Definition, build, fail, row};

@@ -3,9 +3,8 @@
 use std::cmp::Ordering;
 
 use common::datum::Datum;
-
 use types::error::ValueError;
-use types::hashing;
+use types::value::hashing;
 
 use crate::definition::{Args, Definition, row};
 
@@ -144,6 +143,6 @@ fn compare(args: &Args<'_>) -> Result<Ordering, ValueError> {
     Ok(match (a, b) {
         (Datum::Float4(a), Datum::Float8(_)) => Datum::Float8(f64::from(*a)).sql_cmp(b),
         (Datum::Float8(_), Datum::Float4(b)) => a.sql_cmp(&Datum::Float8(f64::from(*b))),
-        _ => types::order::compare(a, b, args.ty(0), args.call.collation)?,
+        _ => types::value::order::compare(a, b, args.ty(0), args.call.collation)?,
     })
 }

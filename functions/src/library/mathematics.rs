@@ -10,7 +10,7 @@ use datafusion::arrow::datatypes::Float64Type;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
 use types::error::ValueError;
-use types::{decimal, float_functions as float};
+use types::numeric::{decimal, float_functions as float};
 
 use crate::definition::{Args, ColumnFn, Definition, columns, fail, row};
 use crate::error::{Result, internal, raise};
@@ -170,8 +170,9 @@ fn bucket_of_thresholds(args: &Args<'_>) -> Value {
         return fail(SqlState::NULL_VALUE_NOT_ALLOWED, message);
     }
     let ty = args.ty(0);
-    let above =
-        |threshold: &Datum| types::order::compare(threshold, args.value(0), ty, args.call.collation).is_ok_and(std::cmp::Ordering::is_le);
+    let above = |threshold: &Datum| {
+        types::value::order::compare(threshold, args.value(0), ty, args.call.collation).is_ok_and(std::cmp::Ordering::is_le)
+    };
     int4(thresholds.partition_point(above) as i128)
 }
 

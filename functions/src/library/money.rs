@@ -3,7 +3,7 @@
 use common::datum::Datum;
 use common::types::Scalar;
 use types::error::ValueError;
-use types::{decimal, money};
+use types::numeric::{decimal, money};
 
 use crate::definition::{Args, Definition, RowFn, row, text};
 

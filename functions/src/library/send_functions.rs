@@ -1,7 +1,7 @@
 //! The functions that answer a value as the binary protocol sends it: `int4send(1)`.
 
 use common::datum::Datum;
-use types::binary;
+use types::value::binary;
 
 use crate::definition::{Definition, row};
 

@@ -11,8 +11,8 @@ use datafusion::common::ScalarValue;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::expr::Cast;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
-use types::decimal;
 use types::error::ValueError;
+use types::numeric::decimal;
 
 use crate::casts::{canonical, constant_of};
 use crate::definition::{Args, Build, Call, Definition, build, columns_typed, row};

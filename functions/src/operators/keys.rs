@@ -16,8 +16,8 @@ use datafusion::arrow::datatypes::{DataType, Float32Type, Float64Type, IntervalM
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
 use partition::json_key;
-use types::collation::Rules;
 use types::error::ValueError;
+use types::text::collation::Rules;
 
 use crate::collation;
 use crate::definition::{Call, Definition, columns, columns_typed};
@@ -217,7 +217,7 @@ pub(crate) fn write_key_by(value: &Datum, ty: SqlType, collation: Option<Collati
             out.extend_from_slice(&form[..Numeric::sortable_prefix_len(&form)]);
         }
         Datum::Text(v) if ty.scalar == Scalar::Jsonb => json_key::encode(v, out).ok_or_else(|| ValueError::syntax("jsonb", v.as_str()))?,
-        Datum::Text(v) if ty.scalar == Scalar::Char => out.push(types::text_input::byte_of_char(v)),
+        Datum::Text(v) if ty.scalar == Scalar::Char => out.push(types::value::text_input::byte_of_char(v)),
         Datum::Text(v) => write_text(if ty.scalar == Scalar::Bpchar { v.trim_end_matches(' ') } else { v }, collation, out)?,
         Datum::Bytea(v) if let Some(kind) = ty.scalar.range_kind() => {
             let bound = |bytes: &[u8], out: &mut Vec<u8>| {
@@ -228,7 +228,7 @@ pub(crate) fn write_key_by(value: &Datum, ty: SqlType, collation: Option<Collati
                 .ok_or_else(|| ValueError::new(SqlState::DATA_CORRUPTED, "a range is malformed"))?;
         }
         Datum::Bytea(v) if ty.scalar.is_row() => {
-            for (ty, value, collation) in types::record_text::collated_columns(v, ty)? {
+            for (ty, value, collation) in types::value::record_text::collated_columns(v, ty)? {
                 out.push(if value.is_null() { 2 } else { 1 });
                 write_key_by(&value, ty, collation, out)?;
             }

@@ -13,8 +13,8 @@ use datafusion::arrow::array::{Array as _, AsArray, BooleanArray};
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
-use types::array;
 use types::error::ValueError;
+use types::value::array;
 
 use crate::casts::canonical;
 use crate::collation::{common_collation, of_call};
@@ -429,7 +429,7 @@ fn holds(call: &Call<'_>, left: &Datum, op: &str, right: &Datum) -> Result<bool,
     if let (Datum::Text(text), Datum::Text(pattern), true) = (left, right, op.contains('~')) {
         return crate::library::text::patterns::matches(op, text, pattern, call.letters());
     }
-    let order = types::order::compare(left, right, call.arg_types[0], call.collation)?;
+    let order = types::value::order::compare(left, right, call.arg_types[0], call.collation)?;
     Ok(match op {
         "=" => order.is_eq(),
         "<>" => order.is_ne(),

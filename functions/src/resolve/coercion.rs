@@ -11,7 +11,8 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::Cast;
 use types::error::ValueError;
-use types::{object_names, text_input, typmod};
+use types::system::object_names;
+use types::value::{text_input, typmod};
 
 use crate::casts::paths::{self, Path};
 use crate::casts::values::{CastEnvironment, cast_value};

@@ -12,7 +12,7 @@ use datafusion::common::ScalarValue;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
-use types::order::compare;
+use types::value::order::compare;
 
 use crate::collation::common_collation;
 use crate::context::{CastContext, ExprContext};

@@ -16,9 +16,10 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::datatypes::Int64Type;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{Expr, lit};
+use types::datetime::timetz::TimeTz;
+use types::datetime::{self, interval};
 use types::error::ValueError;
-use types::timetz::TimeTz;
-use types::{datetime, decimal, interval};
+use types::numeric::decimal;
 
 use crate::aggregates::SortKey;
 use crate::definition::{Args, Definition, fail, row};

@@ -60,7 +60,7 @@ fn values(name: &str, args: &[&str]) -> Vec<String> {
     let array = planned.and_then(|p| p.evaluate(&batch)).and_then(|v| v.into_array(batch.num_rows())).expect("values");
     let shown = |row| match cell(&array, row, bound.ty).expect("a cell") {
         value if value.is_null() => "NULL".to_owned(),
-        value => types::text_output::to_text(&value, bound.ty, &settings.format),
+        value => types::value::text_output::to_text(&value, bound.ty, &settings.format),
     };
     (0..batch.num_rows()).map(shown).collect()
 }

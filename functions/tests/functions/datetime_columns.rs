@@ -19,7 +19,7 @@ use functions::context::{CastContext, ExprContext, ParameterTypes, SessionSettin
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use types::format_settings::TimeZone;
-use types::{text_input, text_output};
+use types::value::{text_input, text_output};
 
 fn settings() -> SessionSettings {
     let mut settings = SessionSettings::default();
@@ -78,7 +78,7 @@ fn argument(cx: &ExprContext<'_>, word: &str, row: Option<usize>) -> TypedExpr {
         (Some((_, scalar, rows)), Some(row)) => resolve::literal(&value(rows[row], (*scalar).into()), (*scalar).into()),
         (None, _) => match word.split_once("::") {
             Some((text, ty)) => {
-                let ty = text_input::type_by_name(ty).unwrap();
+                let ty = types::system::object_names::type_by_name(ty).unwrap();
                 resolve::cast(cx, resolve::unknown_literal(text.to_owned()), ty, CastContext::Explicit).unwrap()
             }
             None => resolve::unknown_literal(word.to_owned()),
@@ -90,7 +90,7 @@ fn bind(cx: &ExprContext<'_>, call: &[&str], row: Option<usize>) -> TypedExpr {
     let args: Vec<TypedExpr> = call[1..].iter().map(|word| argument(cx, word, row)).collect();
     match (call[0], args.as_slice()) {
         ("cast", [value, _]) => {
-            resolve::cast(cx, value.clone(), text_input::type_by_name(call[2]).unwrap(), CastContext::Explicit).unwrap()
+            resolve::cast(cx, value.clone(), types::system::object_names::type_by_name(call[2]).unwrap(), CastContext::Explicit).unwrap()
         }
         (op, [left, right]) if !op.starts_with(|c: char| c.is_alphabetic()) => {
             resolve::binary_operator(cx, op, left.clone(), right.clone()).unwrap()

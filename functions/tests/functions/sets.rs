@@ -23,7 +23,7 @@ fn rows(name: &str, args: &[&str]) -> Result<Vec<String>, String> {
     let cx = ExprContext { settings: &settings, parameters: &parameters };
     let argument = |text: &str| match text.split_once("::") {
         Some((value, ty)) => {
-            let ty = types::text_input::type_by_name(ty).expect("a type");
+            let ty = types::system::object_names::type_by_name(ty).expect("a type");
             resolve::cast(&cx, resolve::unknown_literal(value.to_owned()), ty, CastContext::Explicit).expect("a value of the type")
         }
         None => resolve::unknown_literal(text.to_owned()),
@@ -39,7 +39,8 @@ fn rows(name: &str, args: &[&str]) -> Result<Vec<String>, String> {
     let lists = physical.evaluate(&batch).and_then(|value| value.into_array(1)).map_err(|e| e.find_root().to_string())?;
     let elements = lists.as_list::<i32>().value(0);
     let text_array = SqlType::array_of(Scalar::Text.into());
-    let array = |row| types::text_output::to_text(&cell(&elements, row, text_array).expect("an array"), text_array, &settings.format);
+    let array =
+        |row| types::value::text_output::to_text(&cell(&elements, row, text_array).expect("an array"), text_array, &settings.format);
     let is_set_of_arrays = set.columns.iter().all(|(_, ty)| *ty == text_array);
     if is_set_of_arrays {
         return Ok((0..elements.len()).map(array).collect());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use catalog::objects::Table;
-use catalog::partitions::{PartitionBound, RangeEnd, RowKey};
+use catalog::objects::declarative_partitions::{PartitionBound, RangeEnd, RowKey};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use partition::prune::Constraint;

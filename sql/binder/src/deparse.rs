@@ -37,7 +37,7 @@ use common::types::SqlType;
 use functions::context::{CastContext, ParameterTypes, SessionSettings};
 use functions::resolve;
 use syntax::parse;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::context::Binder;
 use crate::context::ctes::Ctes;

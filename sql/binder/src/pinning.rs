@@ -23,7 +23,7 @@ use sqlparser::ast::{
 use syntax::operator::{OperatorName, prefixed};
 use syntax::references::split_at_references;
 use types::format_settings::FormatSettings;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::schema::{CatalogView, ViewInfo};
 
@@ -318,9 +318,9 @@ impl<'s> Attempt<'s> {
         }
         let usual = FormatSettings::default();
         let as_type = |ty: SqlType| {
-            let value = types::text_input::parse(text, ty, &self.settings.format).ok()?;
-            let is_same = types::text_input::parse(text, ty, &usual).is_ok_and(|read| read == value);
-            (!is_same).then(|| types::text_output::to_text(&value, ty, &usual))
+            let value = types::value::text_input::parse(text, ty, &self.settings.format).ok()?;
+            let is_same = types::value::text_input::parse(text, ty, &usual).is_ok_and(|read| read == value);
+            (!is_same).then(|| types::value::text_output::to_text(&value, ty, &usual))
         };
         let types = READ_BY_SETTINGS.iter().flat_map(|scalar| [SqlType::from(*scalar), SqlType::array_of((*scalar).into())]);
         let mut forms: Vec<String> = self.settings.types.labels_named(text).map(Oid::reference).collect();

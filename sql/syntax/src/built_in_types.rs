@@ -76,7 +76,7 @@ pub fn interval(first: Option<&str>, last: Option<&str>, precision: Option<u64>)
     /// Digits of a second.
     const PRECISION_MAX: i32 = 6;
     let precision = precision.map(|p| i32::try_from(p).unwrap_or(PRECISION_MAX).min(PRECISION_MAX));
-    match types::interval_text::typmod(first, last, precision) {
+    match types::datetime::interval_text::typmod(first, last, precision) {
         Some(typmod) => Ok(SqlType::with_typmod(Scalar::Interval, typmod)),
         None => {
             let near = last.or(first).unwrap_or("interval");

@@ -35,7 +35,7 @@ pub(crate) fn written(token: &TokenWithSpan) -> String {
         Token::EscapedStringLiteral(text) if text.contains(common::ids::REFERENCE) => {
             sqlparser::ast::Value::EscapedStringLiteral(text.clone()).to_string()
         }
-        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => types::quoting::quote_literal(text),
+        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => types::text::quoting::quote_literal(text),
         Token::Word(word) if word.quote_style.is_some() => format!("\"{}\"", word.value.replace('"', "\"\"")),
         other => other.to_string(),
     }
@@ -140,7 +140,7 @@ pub(crate) fn accepts(parser: &mut Parser<'_>, word: &str) -> bool {
 
 /// Whether it is a reserved keyword that is not quoted.
 pub(crate) fn is_reserved(ident: &Ident) -> bool {
-    ident.quote_style.is_none() && types::keywords::is_reserved(&ident.value)
+    ident.quote_style.is_none() && types::text::keywords::is_reserved(&ident.value)
 }
 
 /// The name of a relation, which no reserved keyword is.

@@ -14,6 +14,7 @@ mod identity;
 mod interrupts;
 mod locks;
 mod lost_worker;
+mod manual;
 mod memory;
 mod migrations;
 mod notifications;

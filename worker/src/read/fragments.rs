@@ -12,6 +12,6 @@ impl Core {
     /// See [`rpc::worker_api::WorkerApi::fragment`].
     pub(crate) async fn fragment(self: &Arc<Self>, request: FragmentRequest) -> Result<BatchStream> {
         self.state(request.context.catalog_version).await?;
-        Ok(query::fragment::run(request, Arc::new(StorageScan::new(self)))?)
+        Ok(query::distributed::fragment::run(request, Arc::new(StorageScan::new(self)))?)
     }
 }

@@ -9,9 +9,9 @@ use executor::locks::lock_table::lock_at;
 use executor::session::SessionState;
 use rpc::worker_api::LockMode;
 use schema::names::split_name;
-use sql::alter_table_syntax::TableAction;
-use sql::object_syntax::ObjectStatement;
 use sqlparser::ast::{ObjectName, Statement};
+use syntax::statement::alter_table::TableAction;
+use syntax::statement::object::ObjectStatement;
 use txn::advisory_locks::keeper_id;
 
 use crate::lookup::context::DdlContext;

@@ -3,9 +3,9 @@
 //! A proposal names the catalog version that it was computed from. If that is no longer the newest, the statement computes its changes again,
 //! at most [`ATTEMPTS_MAX`] times.
 
-use catalog::changes::Change;
 use catalog::objects::{PartitionMap, Table};
 use catalog::state::CatalogState;
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::{CatalogVersion, Epoch, Oid};
 use common::sqlstate::SqlState;

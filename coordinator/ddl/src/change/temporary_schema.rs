@@ -1,12 +1,11 @@
-//! Creates the session's temporary schema ([`catalog::temporary`]) when the first object needs it.
+//! Creates the session's temporary schema ([`catalog::state::temporary`]) when the first object needs it.
 //!
 //! Names are looked up there first ([`functions::context::SessionSettings::relation_schemas`]).
 
-use catalog::changes::Change;
-use catalog::objects::Schema;
-use catalog::privileges::{ObjectClass, Privileges};
+use catalog::objects::privileges::{ObjectClass, Privileges};
+use catalog::objects::{Schema, SchemaOwner};
 use catalog::state::CatalogState;
-use catalog::temporary::SchemaOwner;
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;

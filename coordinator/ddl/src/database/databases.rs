@@ -4,18 +4,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::changes::Change;
-use catalog::databases::{BEING_DROPPED, Database, TEMPLATE0, TEMPLATE1};
-use catalog::privileges::Members;
+use catalog::objects::databases::{BEING_DROPPED, Database, TEMPLATE0, TEMPLATE1};
+use catalog::objects::privileges::Members;
 use catalog::state::CatalogState;
+use catalog::state::changes::Change;
 use common::error::{Report, Severity};
 use common::ids::{CatalogVersion, Oid};
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::{SessionState, set_statement};
 use rpc::coordinator_api::SessionEnd;
-use sql::database_syntax::{DatabaseOption, DatabaseStatement};
 use sqlparser::ast::{Reset, Statement};
+use syntax::statement::database::{DatabaseOption, DatabaseStatement};
 use txn::coordinator::{CATALOG_WAIT, Coordinator};
 use txn::databases::missing;
 

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
+use catalog::objects::operators::{Cast, CastMethod};
 use catalog::objects::{Schema, Table};
-use catalog::operators::{Cast, CastMethod};
-use catalog::roles::RoleChange;
+use catalog::state::changes::{Change, RoleChange};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -227,7 +226,7 @@ pub(crate) fn drop_schema(
 
 /// The name of a relation in a schema, qualified unless the search path finds it.
 fn shown(around: &DdlContext, schema: &Schema, name: &str) -> String {
-    use types::quoting::quote_ident;
+    use types::text::quoting::quote_ident;
     let found = around.bare_relation(name);
     if found.is_some() && found == around.state.relation_named(&schema.name, name) {
         return quote_ident(name);

@@ -1,11 +1,11 @@
 //! The options of CREATE and ALTER DATABASE.
 
-use catalog::databases::{Database, TEMPLATE0};
+use catalog::objects::databases::{Database, TEMPLATE0};
 use common::error::Report;
 use common::ids::{FIRST_USER_OID, Oid};
 use common::sqlstate::SqlState;
-use sql::database_syntax::{DatabaseOption, OptionValue};
-use types::character_sets;
+use syntax::statement::database::{DatabaseOption, OptionValue};
+use types::text::character_sets;
 
 /// The locales that there are: all order by code points.
 const LOCALES: &[&str] = &["C", "POSIX", "C.utf8", "C.UTF-8"];

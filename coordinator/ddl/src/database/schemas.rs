@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
 use catalog::objects::Schema;
-use catalog::roles::{Rights, RoleChange};
+use catalog::objects::roles::ObjectPrivileges;
+use catalog::state::changes::{Change, RoleChange};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -14,7 +14,7 @@ use executor::session::{SessionState, definer};
 use schema::built_in::lookup;
 use schema::names::split_name;
 use sqlparser::ast::{SchemaName, Statement};
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
@@ -42,7 +42,7 @@ pub(crate) async fn create_schema(session: &mut SessionState, name: &SchemaName,
         }
         let oid = Ids::take(session, 1).await?.oid()?;
         let change = Change::CreateSchema(Schema { oid, name: name.clone(), owner: None, database: around.state.own_database() });
-        let owned = owner.map(|owner| RoleChange::PutRights(Rights::of_owner(oid, owner)).into());
+        let owned = owner.map(|owner| RoleChange::PutRights(ObjectPrivileges::of_owner(oid, owner)).into());
         let changes: Vec<Change> = std::iter::once(change).chain(owned).collect();
         if propose(session, around.state.version(), &changes).await?.is_some() {
             return Ok(StatementResult::Command("CREATE SCHEMA".into()));
@@ -55,8 +55,8 @@ pub(crate) async fn create_schema(session: &mut SessionState, name: &SchemaName,
 pub(crate) async fn create_schema_with(session: &mut SessionState, schema: &str, elements: &[String]) -> Result<StatementResult, Report> {
     // What others may need comes first.
     const KINDS: [&str; 6] = ["SEQUENCE", "TABLE", "VIEW", "INDEX", "TRIGGER", "GRANT"];
-    let parsed = sql::parse::parse_generated(schema)?;
-    let Some(sql::parse::Syntax::Statement(tree)) = parsed.first().map(|statement| &statement.syntax) else {
+    let parsed = syntax::parse::parse_generated(schema)?;
+    let Some(syntax::parse::Syntax::Statement(tree)) = parsed.first().map(|statement| &statement.syntax) else {
         return Err(Report::internal("CREATE SCHEMA is something else"));
     };
     let Statement::CreateSchema { schema_name, if_not_exists, .. } = tree.as_ref() else {
@@ -125,10 +125,10 @@ fn refuse_system_schema_name(name: &str) -> Result<(), Report> {
 
 /// 42P15 for a part of a schema that names another one.
 fn refuse_elsewhere(element: &str, schema: &str) -> Result<(), Report> {
-    use sql::object_syntax::ObjectStatement;
-    use sql::parse::Syntax;
-    use sql::trigger_syntax::TriggerStatement;
-    for statement in sql::parse::parse_generated(element)? {
+    use syntax::parse::Syntax;
+    use syntax::statement::object::ObjectStatement;
+    use syntax::statement::trigger::TriggerStatement;
+    for statement in syntax::parse::parse_generated(element)? {
         let name = match &statement.syntax {
             Syntax::Statement(tree) => match tree.as_ref() {
                 Statement::CreateTable(create) => Some(create.name.clone()),
@@ -154,7 +154,7 @@ fn refuse_elsewhere(element: &str, schema: &str) -> Result<(), Report> {
 
 async fn create_elements(session: &mut SessionState, elements: &[&String]) -> Result<(), Report> {
     for text in elements {
-        for statement in &sql::parse::parse_generated(text)? {
+        for statement in &syntax::parse::parse_generated(text)? {
             let prepared = session.prepare(statement, Vec::new())?;
             executor::execute::execute_inside(session, &prepared).await?;
         }
@@ -179,7 +179,7 @@ fn schema_owner(session: &SessionState, name: &SchemaName) -> Result<Option<Oid>
     Ok(Some(owner.oid))
 }
 
-fn role_named(session: &SessionState, name: &sqlparser::ast::Ident) -> Result<Arc<catalog::roles::Role>, Report> {
+fn role_named(session: &SessionState, name: &sqlparser::ast::Ident) -> Result<Arc<catalog::objects::roles::Role>, Report> {
     let state = session.state();
     let folded = schema::names::folded(name);
     let found = match folded.as_str() {

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
-use catalog::databases::{Database, DatabaseCopy};
+use catalog::objects::databases::Database;
 use catalog::state::CatalogState;
+use catalog::state::changes::Change;
+use catalog::state::databases::DatabaseCopy;
 use common::error::Report;
 use common::ids::Oid;
 use executor::session::SessionState;

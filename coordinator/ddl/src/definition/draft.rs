@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use binder::expr::type_name::{NamedType, named_type};
+use catalog::objects::triggers::ConstraintTiming;
 use catalog::objects::{Column, Generated, Index, Inheritance, Table};
-use catalog::triggers::ConstraintTiming;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
@@ -11,12 +12,11 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use schema::names::folded;
 use schema::storage_parameters::Parameter;
-use sql::bind::type_name::{NamedType, named_type};
-use sql::sequence_syntax::{SequenceOptions, of_parser_options};
 use sqlparser::ast::{
     CheckConstraint, ColumnDef, ColumnOption, ColumnOptionDef, ConstraintCharacteristics, DataType, Expr, GeneratedAs,
     IndexColumn as IndexColumnTree, IndexOption, NullsDistinctOption, TableConstraint,
 };
+use syntax::sequence_options::{SequenceOptions, of_parser_options};
 
 use crate::definition::foreign_key::{ForeignDraft, deferral};
 use crate::expression::defaults::default_text;
@@ -43,7 +43,7 @@ pub(crate) struct UniqueDraft {
     pub(crate) parameters: Vec<Parameter>,
 }
 
-/// The parameters of a key, which `sql::alter_table_syntax` stores as index options.
+/// The parameters of a key, which `syntax::statement::alter_table` stores as index options.
 fn key_parameters(options: &[IndexOption]) -> Vec<Parameter> {
     let parameter = |option: &IndexOption| match option {
         IndexOption::Comment(text) => text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())),

@@ -8,11 +8,11 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::foreign_keys::comparison;
 use schema::names::{folded, split_name};
-use sql::foreign_key_syntax::set_columns;
 use sqlparser::ast::{
     ConstraintCharacteristics, ConstraintReferenceMatchKind, DeferrableInitial, ForeignKeyConstraint, ObjectName,
     ReferentialAction as ActionTree,
 };
+use syntax::rewrite::foreign_key::set_columns;
 
 use crate::definition::table_builder::{NewTable, TableBuilder};
 use crate::lookup::columns::folded_names;

@@ -8,9 +8,9 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use schema::names::folded;
 use schema::settings::parse_bool;
-use sql::alter_table_syntax::{StorageHint, TableAction};
-use sql::view_syntax::CHECK_OPTION;
 use sqlparser::ast::{Expr, Ident};
+use syntax::rewrite::create_view::CHECK_OPTION;
+use syntax::statement::alter_table::{StorageHint, TableAction};
 
 use crate::definition::storage_parameters::option_value;
 use crate::lookup::columns::column_index;

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use catalog::objects::privileges::{ObjectClass, Privileges};
 use catalog::objects::{Column, Enforcement, Generated, Index, Inheritance, Table};
-use catalog::privileges::{ObjectClass, Privileges};
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use schema::privileges::{allowed, denied, relation_kind};
-use sql::sequence_syntax::SequenceOptions;
-use sql::table_syntax::Like;
+use syntax::rewrite::create_table::Like;
+use syntax::sequence_options::SequenceOptions;
 
 use crate::definition::draft::{CheckDraft, TableDraft, UniqueDraft};
 use crate::lookup::columns::attnum;

@@ -1,12 +1,12 @@
 //! The columns that CREATE TABLE … OF takes from a composite type.
 
+use binder::expr::type_name::named_type;
 use catalog::objects::{Column, Inheritance};
 use common::composites::RowDefinition;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use schema::names::folded;
-use sql::bind::type_name::named_type;
 use sqlparser::ast::{ColumnDef, DataType};
 
 use crate::definition::draft::TableDraft;

@@ -1,10 +1,10 @@
 //! The key of a declaratively partitioned table, and the rule that its unique keys must include it.
 
+use catalog::objects::declarative_partitions::{PartitionKey, PartitionStrategy};
 use catalog::objects::{Generated, IndexColumn, Table, UniqueConstraint};
-use catalog::partitions::{PartitionKey, PartitionStrategy};
 use common::error::Report;
 use common::sqlstate::SqlState;
-use sql::partition_clause::{Method, PartitionClause};
+use syntax::statement::partition_clause::{Method, PartitionClause};
 
 use crate::definition::draft::UniqueDraft;
 

@@ -8,7 +8,7 @@ use functions::context::SessionSettings;
 use partition::hash::{HASH_VALUES, hash_split_points};
 use partition::key::KeySchema;
 use query::row_expression::RowExpression;
-use sql::partition_clause::SplitValue;
+use syntax::statement::partition_clause::SplitValue;
 
 /// The value of the option `partitions` or `buckets`.
 pub(super) fn count(name: &str, value: &str) -> Result<u32, Report> {
@@ -48,7 +48,7 @@ pub(super) fn range_lowers(
         }
         let mut values = Vec::with_capacity(split.len());
         for (at, (value, column)) in split.iter().zip(&key.columns).enumerate() {
-            let bound = sql::bind_expression(&value.value.to_string(), &[], column.ty, settings);
+            let bound = binder::bind_expression(&value.value.to_string(), &[], column.ty, settings);
             let computed = bound
                 .map_err(|e| e.report())
                 .and_then(|bound| RowExpression::compile(&bound.expr, &[], &[], column.ty, settings)?.evaluate(&[], &[]));

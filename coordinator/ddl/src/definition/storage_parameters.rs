@@ -11,8 +11,8 @@ use schema::storage_parameters::{
     BUCKETS, COLOCATE_WITH, COLOCATION_GROUP, IndexShape, KEY_COLUMNS, MAINTENANCE, OF_INDEXES, PARTITION_BY, PARTITIONS, POLICY,
     Parameter, SCOPE, SPLIT_AT, value,
 };
-use sql::partition_clause::{Method, PartitionClause};
 use sqlparser::ast::{CreateTableOptions, Expr, Ident, ObjectName, SqlOption};
+use syntax::statement::partition_clause::{Method, PartitionClause};
 
 use crate::definition::split_points;
 use crate::definition::table_builder::PartitionOptions;
@@ -33,12 +33,14 @@ pub(crate) fn clause(written: Option<&PartitionClause>, parameters: &[Parameter]
     if written.is_some() && key.or(splits).is_some() {
         return Err(invalid("cannot specify both PARTITION BY and the option partition_by or split_at".into()));
     }
-    let parsed = key.map(|key| sql::partition_clause::parse_key(key).map_err(|cause| invalid_value(PARTITION_BY, key, cause)));
+    let parsed =
+        key.map(|key| syntax::statement::partition_clause::parse_key(key).map_err(|cause| invalid_value(PARTITION_BY, key, cause)));
     match (parsed.transpose()?, splits) {
         (None, None) => Ok(written.cloned()),
         (Some(clause), None) => Ok(Some(clause)),
         (Some(clause), Some(splits)) if clause.method == Method::Range => {
-            let splits = sql::partition_clause::parse_splits(splits).map_err(|cause| invalid_value(SPLIT_AT, splits, cause))?;
+            let splits =
+                syntax::statement::partition_clause::parse_splits(splits).map_err(|cause| invalid_value(SPLIT_AT, splits, cause))?;
             Ok(Some(PartitionClause { splits, ..clause }))
         }
         (_, Some(_)) => Err(invalid("option \"split_at\" is for partition_by = 'range (...)'".into())),
@@ -69,7 +71,8 @@ pub(crate) fn partition_options<'a>(
                 });
             }
             KEY_COLUMNS => {
-                wish.key_columns = sql::partition_clause::parse_columns(value).map_err(|cause| invalid_value(name, value, cause))?;
+                wish.key_columns =
+                    syntax::statement::partition_clause::parse_columns(value).map_err(|cause| invalid_value(name, value, cause))?;
             }
             COLOCATE_WITH => wish.colocate_with = Some(partner(value, around)?),
             PARTITION_BY | SPLIT_AT | COLOCATION_GROUP => {}

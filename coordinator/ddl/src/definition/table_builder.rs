@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use binder::pinning::pinned_text;
 use bytes::Bytes;
+use catalog::objects::triggers::Trigger;
 use catalog::objects::{
     Check, Column, Enforcement, Index, IndexColumn, IndexScope, IndexState, Inheritance, Maintenance, PartitionMap, PartitionMethod,
     PartitionPolicy, Partitioning, RowComputation, Sequence, Table, UniqueConstraint,
 };
 use catalog::placement;
 use catalog::state::CatalogState;
-use catalog::triggers::Trigger;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
@@ -19,8 +20,7 @@ use functions::context::SessionSettings;
 use partition::hash::buckets_for;
 use partition::key::{KeyColumn, KeySchema};
 use schema::storage_parameters::{IndexShape, colocation};
-use sql::partition_clause::{Method, PartitionClause};
-use sql::pinning::pinned_text;
+use syntax::statement::partition_clause::{Method, PartitionClause};
 
 use crate::change::ids::Ids;
 use crate::definition::draft::{CheckDraft, TableDraft, UniqueDraft};
@@ -261,8 +261,8 @@ impl<'a> TableBuilder<'a> {
     pub(crate) fn check(&mut self, table: &Table, draft: CheckDraft) -> Result<Check, Report> {
         let CheckDraft { name, expression, no_inherit, not_valid, inheritance } = draft;
         let columns: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
-        sql::bind_check(&expression, &columns, self.settings).map_err(|e| e.report())?;
-        let meaning = |text: &str, settings: &SessionSettings| sql::bind_check(text, &columns, settings).ok().map(|bound| bound.expr);
+        binder::bind_check(&expression, &columns, self.settings).map_err(|e| e.report())?;
+        let meaning = |text: &str, settings: &SessionSettings| binder::bind_check(text, &columns, settings).ok().map(|bound| bound.expr);
         let expression = pinned_text(&expression, self.settings, meaning)?;
         // A check of one column has the column in its name.
         let named = stored_expression::column_names(&expression)?;

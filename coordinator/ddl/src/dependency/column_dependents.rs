@@ -3,9 +3,9 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use catalog::changes::Change;
+use catalog::objects::triggers::Trigger;
 use catalog::objects::{Column, Index, Table, View};
-use catalog::triggers::Trigger;
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
@@ -68,7 +68,7 @@ pub(crate) fn without_column(table: &mut Table, number: i16, around: &DdlContext
 pub(crate) fn names_of(text: &str, table: &Table, ty: SqlType, around: &DdlContext) -> Vec<i16> {
     let visible: Vec<&Column> = table.visible_columns().collect();
     let columns: Vec<_> = visible.iter().map(|c| c.named()).collect();
-    let Ok(bound) = sql::bind_expression(text, &columns, ty, &around.settings.for_definition()) else { return Vec::new() };
+    let Ok(bound) = binder::bind_expression(text, &columns, ty, &around.settings.for_definition()) else { return Vec::new() };
     let place = |name: &str| name.parse().ok().and_then(|at: usize| visible.get(at).map(|c| c.attnum));
     bound.expr.column_refs().into_iter().filter_map(|c| place(&c.name)).collect()
 }
@@ -77,7 +77,7 @@ pub(crate) fn names_of(text: &str, table: &Table, ty: SqlType, around: &DdlConte
 pub(crate) fn triggers_on_column<'a>(table: &'a Table, column: &'a Column) -> impl Iterator<Item = &'a Trigger> {
     let is_it = |ident: Option<&Ident>| ident.is_some_and(|ident| folded(ident) == column.name);
     let names = move |text: &String| {
-        let Ok(condition) = sql::parse::parse_expression(text) else { return false };
+        let Ok(condition) = syntax::parse::parse_expression(text) else { return false };
         let found = visit_expressions(&condition, |part| match part {
             Expr::CompoundIdentifier(parts) if parts.len() > 1 && is_it(parts.last()) => ControlFlow::Break(()),
             _ => ControlFlow::Continue(()),

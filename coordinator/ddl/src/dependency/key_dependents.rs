@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use catalog::changes::Change;
 use catalog::objects::{ForeignKey, Table};
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::change::proposal::with_next_epochs;
 use crate::lookup::context::DdlContext;

@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
+use catalog::objects::policies::Policy;
 use catalog::objects::{Table, View, ViewQuery, ViewUse};
-use catalog::policies::Policy;
-use catalog::roles::RoleChange;
 use catalog::state::CatalogState;
+use catalog::state::changes::{Change, RoleChange};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::dependency::key_dependents::{drop_foreign_keys, referencing_keys};
 use crate::lookup::context::DdlContext;

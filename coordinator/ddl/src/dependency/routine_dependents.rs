@@ -1,22 +1,21 @@
 //! What depends on a user-defined function or operator.
 //!
-//! Views, defaults, checks, indexes, domains and trigger conditions call it in stored text, which names it by oid ([`sql::pinning`]).
+//! Views, defaults, checks, indexes, domains and trigger conditions call it in stored text, which names it by oid ([`binder::pinning`]).
 //! Operators, casts, aggregates and triggers refer to the function that implements them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use catalog::changes::Change;
+use binder::pinning::uses;
+use catalog::objects::operators::{CastMethod, Operator};
+use catalog::objects::routines::Routine;
 use catalog::objects::{Generated, Table};
-use catalog::operators::{CastMethod, Operator};
-use catalog::roles::RoleChange;
-use catalog::routines::Routine;
+use catalog::state::changes::{Change, RoleChange};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::user_types::{UserType, UserTypeKind};
 use executor::session::SessionState;
-use sql::pinning::uses;
 
 use crate::dependency::column_dependents::drop_plain_column;
 use crate::dependency::relation_dependents::{drop_view_change, views_reading};

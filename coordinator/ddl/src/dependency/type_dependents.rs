@@ -4,10 +4,11 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
+use binder::pinning::uses;
+use catalog::objects::operators::Cast;
+use catalog::objects::routines::{Routine, RoutineKind, RoutineType};
 use catalog::objects::{Table, View};
-use catalog::operators::Cast;
-use catalog::routines::{Routine, RoutineKind, RoutineType};
+use catalog::state::changes::Change;
 use common::composites::RowType;
 use common::error::Report;
 use common::ids::Oid;
@@ -15,7 +16,6 @@ use common::sqlstate::SqlState;
 use common::types::SqlType;
 use common::user_types::{UserType, UserTypeKind};
 use schema::routine_signatures::constructed;
-use sql::pinning::uses;
 
 use crate::dependency::column_dependents::{drop_plain_column, views_on};
 use crate::dependency::relation_dependents::{drop_view_change, views_reading};

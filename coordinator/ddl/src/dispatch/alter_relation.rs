@@ -9,11 +9,11 @@ use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::names::{folded, split_name};
-use sql::alter_table_syntax::{AlterTable, TableAction};
-use sql::domain_syntax::domain_name;
-use sql::object_syntax::ObjectKind;
-use sql::role_syntax::OwnedObject;
 use sqlparser::ast::{AlterColumnOperation, AlterTableOperation, TableConstraint};
+use syntax::rewrite::domain::domain_name;
+use syntax::statement::alter_table::{AlterTable, TableAction};
+use syntax::statement::object::ObjectKind;
+use syntax::statement::role::OwnedObject;
 
 use crate::change::table_locks::locked;
 use crate::change::transaction::refuse_pending;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use catalog::changes::Change;
 use catalog::state::CatalogState;
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -92,7 +92,7 @@ pub(super) async fn execute(session: &mut SessionState, tree: &Statement) -> Res
     }
 }
 
-/// The tables that lose partitions and stay: a snapshot from before has the partitions' rows in them ([`query::table_tree`]).
+/// The tables that lose partitions and stay: a snapshot from before has the partitions' rows in them ([`query::access::table_tree`]).
 fn partitioned_tables(state: &CatalogState, gone: &[Oid]) -> Result<Vec<Change>, Report> {
     let of_partition = |oid: &Oid| state.table(*oid).filter(|table| table.partition_bound.is_some())?.parents.first().copied();
     let whole: BTreeSet<Oid> = gone.iter().filter_map(of_partition).filter(|whole| !gone.contains(whole)).collect();

@@ -1,15 +1,15 @@
 //! The first step of DROP OWNED: runs a DROP statement for each object that the roles own.
 
-use catalog::roles::FIRST_USER_OID;
-use catalog::routines::RoutineType;
+use catalog::objects::roles::FIRST_USER_OID;
+use catalog::objects::routines::RoutineType;
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
-use sql::role_syntax::RoleName;
 use sqlparser::ast::{DropBehavior, DropDomain, Ident, ObjectName, ObjectType, Statement};
-use types::quoting::quote_ident;
+use syntax::statement::role::RoleName;
+use types::text::quoting::quote_ident;
 
 use crate::dispatch::drop;
 use crate::role::owners::{owned_objects, required, roles_of};
@@ -55,7 +55,7 @@ async fn drop_one(session: &mut SessionState, statement: DropStatement) -> Resul
     match statement {
         DropStatement::Plain(statement) => drop::execute(session, &statement).await.map(|_| ()),
         DropStatement::Text(text) => {
-            for statement in &sql::parse::parse_statements(&text)? {
+            for statement in &syntax::parse::parse_statements(&text)? {
                 let prepared = session.prepare(statement, Vec::new())?;
                 executor::execute::execute_inside(session, &prepared).await?;
             }

@@ -1,13 +1,13 @@
 //! RENAME TO and SET SCHEMA of relations.
 
-use catalog::changes::Change;
 use catalog::objects::{Index, Sequence, Table, View};
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
-use sql::object_syntax::ObjectKind;
 use sqlparser::ast::ObjectName;
+use syntax::statement::object::ObjectKind;
 
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts, with_next_epochs};
 use crate::change::table_locks::locked;

@@ -1,11 +1,11 @@
 //! Checks of column defaults and generation expressions.
 
+use binder::pinning::pinned_text;
 use catalog::objects::{Column, Generated};
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::context::SessionSettings;
-use sql::pinning::pinned_text;
 use sqlparser::ast::{CastKind, DataType, Expr};
 
 use crate::expression::stored_expression::{self, stored_text};
@@ -19,12 +19,12 @@ pub(crate) fn default_text(expr: &Expr, name: &str, ty: SqlType, around: &DdlCon
     if stored_expression::names_columns(expr) {
         return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use column reference in DEFAULT expression"));
     }
-    let bound = sql::bind_expression(&text, &[], ty, &around.settings).map_err(|e| {
+    let bound = binder::bind_expression(&text, &[], ty, &around.settings).map_err(|e| {
         let report = default_error(e.report(), name, ty);
         Report { message: report.message.replace("this expression", "DEFAULT expressions"), ..report }
     })?;
     refuse_subquery(&bound.expr, "DEFAULT expression")?;
-    let meaning = |text: &str, settings: &SessionSettings| sql::bind_expression(text, &[], ty, settings).ok().map(|bound| bound.expr);
+    let meaning = |text: &str, settings: &SessionSettings| binder::bind_expression(text, &[], ty, settings).ok().map(|bound| bound.expr);
     pinned_text(&text, &around.settings, meaning)
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn check_generated(columns: &mut [Column], is_new: impl Fn(&Column) -
     let names: Vec<_> = visible.iter().map(|c| c.named()).collect();
     for column in columns.iter_mut().filter(|c| !c.dropped && !c.hidden && c.generated == Some(Generated::Stored) && is_new(c)) {
         let text = column.default.as_deref().unwrap_or("NULL");
-        let bound = sql::bind_expression(text, &names, column.ty, settings).map_err(|e| generation_error(e.report(), column))?;
+        let bound = binder::bind_expression(text, &names, column.ty, settings).map_err(|e| generation_error(e.report(), column))?;
         refuse_subquery(&bound.expr, "column generation expression")?;
         let used = bound.expr.column_refs();
         let generated =
@@ -56,7 +56,7 @@ pub(crate) fn check_generated(columns: &mut [Column], is_new: impl Fn(&Column) -
         }
         let ty = column.ty;
         let meaning =
-            |text: &str, settings: &SessionSettings| sql::bind_expression(text, &names, ty, settings).ok().map(|bound| bound.expr);
+            |text: &str, settings: &SessionSettings| binder::bind_expression(text, &names, ty, settings).ok().map(|bound| bound.expr);
         column.default = Some(pinned_text(text, settings, meaning)?);
     }
     Ok(())

@@ -1,14 +1,14 @@
 //! What an index computes of rows: its expressions and its condition, from text to what the catalog keeps.
 
+use binder::IndexPart;
+use binder::expr::collation::named_collation;
+use binder::pinning::pinned_text;
 use catalog::objects::{Column, Index, IndexColumn, RowComputation, Table};
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use functions::context::SessionSettings;
 use query::row_expression::is_volatile;
 use query::stored_expression;
-use sql::IndexPart;
-use sql::bind::collation::named_collation;
-use sql::pinning::pinned_text;
 use sqlparser::ast::{DataType, Expr};
 
 use crate::expression::stored_expression::renamed_in;
@@ -131,12 +131,13 @@ fn computation(text: &str, columns: &[Column], part: IndexPart, settings: &Sessi
     // What has no name cannot be named.
     let name = |column: &Column| if column.dropped || column.hidden { format!("\u{1}{}", column.attnum) } else { column.name.clone() };
     let stored: Vec<_> = columns.iter().map(|column| (name(column), column.ty, column.collation)).collect();
-    let bound = sql::bind_index_part(text, &stored, part, settings).map_err(|e| e.report())?;
+    let bound = binder::bind_index_part(text, &stored, part, settings).map_err(|e| e.report())?;
     if is_volatile(&bound.expr)? {
         let message = format!("functions in {} must be marked IMMUTABLE", part.singular());
         return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     }
-    let meaning = |text: &str, settings: &SessionSettings| sql::bind_index_part(text, &stored, part, settings).ok().map(|bound| bound.expr);
+    let meaning =
+        |text: &str, settings: &SessionSettings| binder::bind_index_part(text, &stored, part, settings).ok().map(|bound| bound.expr);
     let text = pinned_text(text, settings, meaning)?;
     Ok(RowComputation { name: String::new(), text, ty: bound.ty, code: stored_expression::encode(&bound.expr)? })
 }

@@ -9,7 +9,7 @@ use sqlparser::ast::{
     CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, Query, Value, VisitMut, VisitorMut,
     visit_expressions, visit_expressions_mut,
 };
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::lookup::context::DdlContext;
 
@@ -54,7 +54,7 @@ pub(super) fn names_columns(expr: &Expr) -> bool {
 /// What an expression names by itself or behind the name of a row.
 pub(crate) fn column_names(text: &str) -> Result<Vec<String>, Report> {
     let mut names = Vec::new();
-    let _ = visit_expressions(&sql::parse::parse_expression(text)?, |part| {
+    let _ = visit_expressions(&syntax::parse::parse_expression(text)?, |part| {
         match part {
             Expr::Identifier(ident) => names.push(folded(ident)),
             Expr::CompoundIdentifier(parts) => names.extend(parts.last().map(folded)),
@@ -86,7 +86,7 @@ fn with_type_name(part: &mut Expr, around: &DdlContext) -> Result<(), Report> {
         && !matches!(data_type, DataType::Custom(..) | DataType::Regclass)
         && !has_fields(data_type)
     {
-        let named = sql::bind::type_name::named_type(data_type, &around.settings).map_err(|e| e.report())?;
+        let named = binder::expr::type_name::named_type(data_type, &around.settings).map_err(|e| e.report())?;
         // The name of a user-defined type may need its schema; pinning replaces it.
         if named.ty.oid() < common::ids::FIRST_USER_OID {
             *data_type = DataType::Custom(ObjectName::from(vec![Ident::new(named.ty.to_string())]), Vec::new());
@@ -162,7 +162,7 @@ pub(crate) fn renamed_in(text: &str, old: &str, new: &str) -> Result<String, Rep
             ControlFlow::Continue(())
         }
     }
-    let mut expr = sql::parse::parse_expression(text)?;
+    let mut expr = syntax::parse::parse_expression(text)?;
     let _ = expr.visit(&mut Rename(old, new));
     Ok(expr.to_string().replace("'::REGCLASS", "'::regclass"))
 }

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 
+use binder::pinning::{columns_used, pinned_view};
 use catalog::objects::{ViewQuery, ViewUse};
 use catalog::state::CatalogState;
 use common::error::Report;
@@ -11,9 +12,8 @@ use executor::session::SessionState;
 use schema::built_in::lookup;
 use schema::names::{folded, split_name};
 use schema::schema_view::query_info;
-use sql::inheritance_syntax::is_only;
-use sql::pinning::{columns_used, pinned_view};
 use sqlparser::ast::{Ident, ObjectName, Query, TableFactor, VisitMut, VisitorMut};
+use syntax::ident::is_only;
 
 use crate::expression::stored_expression;
 use crate::lookup::context::DdlContext;

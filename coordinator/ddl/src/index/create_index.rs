@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use catalog::changes::Change;
 use catalog::objects::{Index, IndexScope, IndexState, Maintenance, PartitionMap, Table};
 use catalog::state::CatalogState;
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid, PartitionId, WorkerId};
 use common::sqlstate::SqlState;
@@ -24,9 +24,9 @@ use schema::operator_classes;
 use schema::storage_parameters::IndexShape;
 use schema::target_table::{SyncIndex, TargetTable};
 use schema::write_set::{RefusalKind, WriteSet};
-use sql::inheritance_syntax::{is_only, without_only};
-use sql::partition_clause::{Method, PartitionClause};
 use sqlparser::ast::{CreateIndex, Expr, Ident, ObjectName};
+use syntax::ident::{is_only, without_only};
+use syntax::statement::partition_clause::{Method, PartitionClause};
 use txn::transaction::{Committed, Transaction};
 
 use crate::change::ids::Ids;

@@ -8,10 +8,10 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
 use catalog::objects::{Index, IndexState, Table};
 use catalog::placement;
 use catalog::state::CatalogState;
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -20,8 +20,8 @@ use executor::transaction_control::end_implicit;
 use rpc::worker_api::LockMode;
 use schema::built_in::lookup;
 use schema::names::{folded, split_name};
-use sql::maintenance_syntax::ReindexTarget;
 use sqlparser::ast::{Ident, ObjectName};
+use syntax::statement::maintenance::ReindexTarget;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{propose_now, with_next_epochs};

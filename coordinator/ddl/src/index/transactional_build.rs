@@ -35,7 +35,7 @@ impl<'a> RowBatches<'a> {
             let request = RangeRequest {
                 context: session.reading(self.target.version, ReadAt::Newest).at_worker(partition.worker),
                 relation: self.target.table.storage,
-                partition: query::access::partition_ref(partition),
+                partition: query::access::paths::partition_ref(partition),
                 lo: self.at.1.take().unwrap_or(range.lo),
                 hi: range.hi,
                 reverse: false,

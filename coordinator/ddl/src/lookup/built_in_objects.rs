@@ -1,14 +1,14 @@
 //! Built-in objects that a statement names. They accept comments and no other change.
 
-use catalog::routines::RoutineType;
+use catalog::objects::routines::RoutineType;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use schema::built_in::{definitions, lookup};
 use schema::names::split_name;
-use sql::routine_syntax::{ArgumentWord, RoutineName};
 use sqlparser::ast::ObjectName;
+use syntax::statement::routine::{ArgumentWord, RoutineName};
 
 use crate::lookup::context::DdlContext;
 use crate::lookup::signatures::routine_type;

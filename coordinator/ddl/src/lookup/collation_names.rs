@@ -1,10 +1,10 @@
 //! Resolving the COLLATE clause of a column, and the collations that a key may have.
 
+use binder::expr::collation::named_collation;
 use common::collations::Collation;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use sql::bind::collation::named_collation;
 use sqlparser::ast::ObjectName;
 
 /// The database's collation, which is not kept.

@@ -1,9 +1,9 @@
 //! How errors and notices name objects, in the wording that PostgreSQL clients expect.
 
 use catalog::objects::Schema;
-use catalog::operators::{Cast, Operator};
-use catalog::policies::Policy;
-use catalog::routines::{Routine, RoutineType};
+use catalog::objects::operators::{Cast, Operator};
+use catalog::objects::policies::Policy;
+use catalog::objects::routines::{Routine, RoutineType};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -11,7 +11,7 @@ use schema::built_in::functions::is_built_in_operator;
 use schema::built_in::pg_type::type_oid;
 use schema::names::folded;
 use sqlparser::ast::ObjectName;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::lookup::context::DdlContext;
 

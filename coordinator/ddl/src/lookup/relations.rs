@@ -9,9 +9,9 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::built_in::lookup;
 use schema::names::{folded, split_name};
-use sql::alter_table_syntax::TableAction;
-use sql::object_syntax::ObjectKind;
 use sqlparser::ast::ObjectName;
+use syntax::statement::alter_table::TableAction;
+use syntax::statement::object::ObjectKind;
 
 use crate::lookup::built_in_objects;
 use crate::lookup::context::DdlContext;

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use catalog::operators::Operator;
-use catalog::routines::{Routine, RoutineKind, RoutineType};
+use binder::expr::type_name::sql_type;
+use catalog::objects::operators::Operator;
+use catalog::objects::routines::{Routine, RoutineKind, RoutineType};
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -11,11 +12,10 @@ use common::types::{Scalar, SqlType};
 use functions::context::SessionSettings;
 use schema::built_in::lookup;
 use schema::names::split_name;
-use sql::bind::type_name::sql_type;
-use sql::operator_statements::OperatorSignature;
-use sql::operator_syntax::OperatorName;
-use sql::routine_syntax::{ArgumentWord, RoutineName, RoutineWord};
 use sqlparser::ast::{DataType, Ident, ObjectName, ObjectNamePart};
+use syntax::operator::OperatorName;
+use syntax::statement::operator_and_cast::OperatorSignature;
+use syntax::statement::routine::{ArgumentWord, RoutineName, RoutineWord};
 
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::routine_signature;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use catalog::routines::{Routine, RoutineKind, RoutineType};
+use catalog::objects::routines::{Routine, RoutineKind, RoutineType};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -11,8 +11,8 @@ use schema::built_in::functions::built_in_function;
 use schema::built_in::pg_type::{pseudo_type_name, type_oid};
 use schema::names::split_name;
 use schema::privileges::{check_routine, denied};
-use sql::bind::ident_name;
 use sqlparser::ast::ObjectName;
+use syntax::ident::ident_name;
 
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::plain_name;

@@ -1,10 +1,10 @@
 //! The owner and initial privileges of new objects, including those from ALTER DEFAULT PRIVILEGES.
 
-use catalog::changes::Change;
 use catalog::objects::Sequence;
-use catalog::privileges::ObjectClass;
-use catalog::roles::{BOOTSTRAP, Rights, RoleChange};
+use catalog::objects::privileges::ObjectClass;
+use catalog::objects::roles::{BOOTSTRAP, ObjectPrivileges};
 use catalog::state::CatalogState;
+use catalog::state::changes::{Change, RoleChange};
 use common::ids::Oid;
 use executor::session::SessionState;
 
@@ -32,7 +32,7 @@ pub(crate) fn with_owners(session: &SessionState, state: &CatalogState, changes:
         let owner = if let Change::PutSequence(sequence) = change { owner_of(sequence) } else { role };
         let acl = class.and_then(|class| state.acl_of_new(class, owner, schema));
         if owner != BOOTSTRAP || acl.is_some() {
-            all.push(RoleChange::PutRights(Rights { acl, ..Rights::of_owner(oid, owner) }).into());
+            all.push(RoleChange::PutRights(ObjectPrivileges { acl, ..ObjectPrivileges::of_owner(oid, owner) }).into());
         }
     }
     all

@@ -1,7 +1,7 @@
 //! Checks of ownership, and of the CREATE and TRUNCATE privileges.
 
 use catalog::objects::Table;
-use catalog::privileges::{Members, ObjectClass, Privileges};
+use catalog::objects::privileges::{Members, ObjectClass, Privileges};
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Oid;

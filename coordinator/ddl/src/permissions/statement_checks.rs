@@ -1,9 +1,9 @@
 //! The permissions that each kind of statement needs. As in PostgreSQL, the objects that it names are checked before it runs.
 
 use catalog::objects::Table;
-use catalog::privileges::{Members, ObjectClass, Privileges};
-use catalog::roles::BOOTSTRAP;
-use catalog::routines::Routine;
+use catalog::objects::privileges::{Members, ObjectClass, Privileges};
+use catalog::objects::roles::BOOTSTRAP;
+use catalog::objects::routines::Routine;
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Oid;
@@ -13,16 +13,16 @@ use executor::session::SessionState;
 use schema::names::split_name;
 use schema::privileges::{allowed, allowed_for_column, check_language, denied, relation_kind, routine_kind};
 use schema::settings::Settings;
-use sql::alter_table_syntax::{AlterTable, TableAction};
-use sql::domain_syntax::domain_name;
-use sql::object_syntax::ObjectStatement;
-use sql::operator_statements::{OperatorChange, OperatorSignature, OperatorStatement};
-use sql::routine_syntax::{RoutineChange, RoutineName, RoutineOption, RoutineStatement, RoutineWord};
-use sql::statistics_syntax::StatisticsStatement;
-use sql::trigger_syntax::TriggerStatement;
 use sqlparser::ast::{
     AlterTableOperation, ColumnOption, CommentObject, ForeignKeyConstraint, ObjectName, ObjectType, Statement, TableConstraint,
 };
+use syntax::rewrite::domain::domain_name;
+use syntax::statement::alter_table::{AlterTable, TableAction};
+use syntax::statement::object::ObjectStatement;
+use syntax::statement::operator_and_cast::{OperatorChange, OperatorSignature, OperatorStatement};
+use syntax::statement::routine::{RoutineChange, RoutineName, RoutineOption, RoutineStatement, RoutineWord};
+use syntax::statement::statistics::StatisticsStatement;
+use syntax::statement::trigger::TriggerStatement;
 
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::{plain_name, qualified_name};
@@ -413,7 +413,7 @@ pub(crate) fn of_statement(session: &SessionState, prepared: &Prepared, tree: &S
                 && error.message.starts_with("permission denied for schema") =>
         {
             let name = create.name.0.first().and_then(|part| part.as_ident());
-            let position = name.and_then(|name| sql::parse::position_of(name.span.start, prepared.statement.source()));
+            let position = name.and_then(|name| syntax::position::position_of(name.span.start, prepared.statement.source()));
             Report { position, ..error }
         }
         _ => error,

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use catalog::changes::Change;
+use catalog::objects::privileges::{ObjectClass, Privileges};
+use catalog::objects::routines::{Routine, RoutineType};
 use catalog::objects::{Table, View};
-use catalog::privileges::{ObjectClass, Privileges};
-use catalog::routines::{Routine, RoutineType};
 use catalog::state::CatalogState;
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::types::SqlType;

@@ -3,19 +3,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use catalog::privileges::{Acl, AclItem, Members, ObjectClass, PUBLIC, Privileges};
-use catalog::roles::{DefaultPrivileges, Rights, RoleChange};
-use catalog::routines::RoutineKind;
+use catalog::objects::privileges::{Acl, AclItem, Members, ObjectClass, PUBLIC, Privileges};
+use catalog::objects::roles::{DefaultPrivileges, ObjectPrivileges};
+use catalog::objects::routines::RoutineKind;
+use catalog::state::changes::RoleChange;
 use common::error::{Report, Severity};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::built_in::{functions, lookup};
 use schema::names::split_name;
 use schema::privileges::{self, denied, routine_kind};
-use sql::grant_syntax::{DefaultPrivilegesStatement, Grant, GrantTarget, ManyObjects, PrivilegeName};
-use sql::role_syntax::RoleName;
-use sql::routine_syntax::RoutineWord;
 use sqlparser::ast::ObjectName;
+use syntax::statement::grant::{DefaultPrivilegesStatement, Grant, GrantTarget, ManyObjects, PrivilegeName};
+use syntax::statement::role::RoleName;
+use syntax::statement::routine::RoutineWord;
 
 use crate::change::ids::Ids;
 use crate::lookup::context::DdlContext;
@@ -227,19 +228,19 @@ fn ty(around: &DdlContext, name: &ObjectName, is_domain: bool) -> Result<Target,
     }
 }
 
-fn of_routine(routine: &catalog::routines::Routine) -> Target {
+fn of_routine(routine: &catalog::objects::routines::Routine) -> Target {
     Target { oid: routine.oid, class: ObjectClass::Routine, kind: routine_kind(routine), name: routine.name.clone() }
 }
 
 /// One of the server's own functions.
-fn built_in(around: &DdlContext, wanted: &sql::routine_syntax::RoutineName) -> Option<Target> {
+fn built_in(around: &DdlContext, wanted: &syntax::statement::routine::RoutineName) -> Option<Target> {
     let name = split_name(&wanted.name).ok()?.1;
     let oid = match &wanted.arguments {
         None => functions::any_function_named(&name),
         Some(arguments) => {
             let types = arguments.iter().map(|argument| match routine_type(around, &argument.ty).ok()? {
-                catalog::routines::RoutineType::Value(ty) => Some(ty.oid().0),
-                catalog::routines::RoutineType::Pseudo(_) => None,
+                catalog::objects::routines::RoutineType::Value(ty) => Some(ty.oid().0),
+                catalog::objects::routines::RoutineType::Pseudo(_) => None,
             });
             functions::built_in_function(&name, &types.collect::<Option<Vec<u32>>>()?).map(|found| found.oid)
         }
@@ -319,9 +320,12 @@ fn columns_of(work: &Work<'_>, target: &Target, wanted: &Wanted, of_table: Privi
     Ok(found)
 }
 
-fn rights_of(work: &Work<'_>, target: &Target) -> Rights {
-    let known = work.state.rights(target.oid).map(|known| Rights::clone(known));
-    known.unwrap_or_else(|| Rights { acl: work.state.said_acl(target.oid), ..Rights::of_owner(target.oid, work.state.owner(target.oid)) })
+fn rights_of(work: &Work<'_>, target: &Target) -> ObjectPrivileges {
+    let known = work.state.rights(target.oid).map(|known| ObjectPrivileges::clone(known));
+    known.unwrap_or_else(|| ObjectPrivileges {
+        acl: work.state.said_acl(target.oid),
+        ..ObjectPrivileges::of_owner(target.oid, work.state.owner(target.oid))
+    })
 }
 
 /// Answers whether the user could do any of it.
@@ -336,7 +340,7 @@ fn change(work: &mut Work<'_>, target: &Target, wanted: &Wanted, privileges: Pri
     }
     tell(work, wanted, (privileges, passes), wanted.privileges.is_none(), &format!("\"{}\"", target.name));
     let acl = changed(&acl, wanted, passes, (grantor, rights.owner), &*work.state)?;
-    work.make(RoleChange::PutRights(Rights { acl: Some(acl), ..rights }))?;
+    work.make(RoleChange::PutRights(ObjectPrivileges { acl: Some(acl), ..rights }))?;
     Ok(!passes.is_empty())
 }
 
@@ -407,8 +411,8 @@ fn changed(acl: &Acl, wanted: &Wanted, privileges: Privileges, (grantor, owner):
         };
         let done = if wanted.is_grant { acl.granted(item, owner, members) } else { acl.revoked(item, owner, wanted.cascade, members) };
         acl = done.map_err(|refusal| match refusal {
-            catalog::privileges::AclRefusal::Circular => invalid(refusal.message().to_owned()),
-            catalog::privileges::AclRefusal::DependentPrivileges => {
+            catalog::objects::privileges::AclRefusal::Circular => invalid(refusal.message().to_owned()),
+            catalog::objects::privileges::AclRefusal::DependentPrivileges => {
                 Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, refusal.message()).with_hint("Use CASCADE to revoke them too.")
             }
         })?;

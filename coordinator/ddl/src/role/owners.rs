@@ -3,19 +3,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use catalog::policies::Policy;
-use catalog::privileges::{Acl, AclItem, Members, ObjectClass};
-use catalog::roles::{DefaultPrivileges, FIRST_USER_OID, Rights, Role, RoleChange};
+use catalog::objects::policies::Policy;
+use catalog::objects::privileges::{Acl, AclItem, Members, ObjectClass};
+use catalog::objects::roles::{DefaultPrivileges, FIRST_USER_OID, ObjectPrivileges, Role};
 use catalog::state::CatalogState;
+use catalog::state::changes::RoleChange;
 use common::error::{Report, Severity};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::built_in::lookup;
 use schema::names::split_name;
-use sql::object_syntax::ObjectKind;
-use sql::role_syntax::{OwnedObject, RoleName};
 use sqlparser::ast::ObjectName;
-use types::quoting::quote_ident;
+use syntax::statement::object::ObjectKind;
+use syntax::statement::role::{OwnedObject, RoleName};
+use types::text::quoting::quote_ident;
 
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::{plain_name, qualified_name};
@@ -54,10 +55,10 @@ pub(crate) fn change(work: &mut Work<'_>, object: &OwnedObject, to: &RoleName) -
             let routine = find_routine(&around, *word, name)?;
             give(work, &[routine.oid], ("function", &routine.name), Some(routine.schema), to)?;
             Ok(match word {
-                sql::routine_syntax::RoutineWord::Function => "ALTER FUNCTION",
-                sql::routine_syntax::RoutineWord::Procedure => "ALTER PROCEDURE",
-                sql::routine_syntax::RoutineWord::Aggregate => "ALTER AGGREGATE",
-                sql::routine_syntax::RoutineWord::Routine => "ALTER ROUTINE",
+                syntax::statement::routine::RoutineWord::Function => "ALTER FUNCTION",
+                syntax::statement::routine::RoutineWord::Procedure => "ALTER PROCEDURE",
+                syntax::statement::routine::RoutineWord::Aggregate => "ALTER AGGREGATE",
+                syntax::statement::routine::RoutineWord::Routine => "ALTER ROUTINE",
             })
         }
         OwnedObject::Type { is_domain, name } => {
@@ -183,10 +184,10 @@ fn give(work: &mut Work<'_>, objects: &[Oid], (kind, name): (&str, &str), schema
 
 fn put_owner(work: &mut Work<'_>, object: Oid, to: Oid) -> Result<(), Report> {
     let from = work.state.owner(object);
-    let known = work.state.rights(object).map_or_else(|| Rights::of_owner(object, from), |known| Rights::clone(known));
+    let known = work.state.rights(object).map_or_else(|| ObjectPrivileges::of_owner(object, from), |known| ObjectPrivileges::clone(known));
     let acl = work.state.said_acl(object).map(|acl| acl.owned_by(from, to));
     let columns = known.columns.iter().map(|(attnum, acl)| (*attnum, acl.owned_by(from, to))).collect();
-    work.make(RoleChange::PutRights(Rights { owner: to, acl, columns, ..known }))
+    work.make(RoleChange::PutRights(ObjectPrivileges { owner: to, acl, columns, ..known }))
 }
 
 /// The objects of the catalog that have owners: oid, and what they are called.
@@ -383,15 +384,15 @@ pub(super) fn drop_owned(work: &mut Work<'_>, roles: &[RoleName], _cascade: bool
             policy.roles.retain(|of| *of != role.oid);
             work.make(if policy.roles.is_empty() { RoleChange::DropPolicy(policy.oid) } else { RoleChange::PutPolicy(policy) })?;
         }
-        let named: Vec<Arc<Rights>> = {
-            let is_it = |rights: &&Arc<Rights>| rights.names(role.oid) && is_here(&here, rights.object);
+        let named: Vec<Arc<ObjectPrivileges>> = {
+            let is_it = |rights: &&Arc<ObjectPrivileges>| rights.names(role.oid) && is_here(&here, rights.object);
             work.state.all_rights().filter(is_it).cloned().collect()
         };
         for rights in named {
             let less = |acl: &Acl| without(acl, role.oid, rights.owner, &*work.state);
             let mut columns: BTreeMap<i16, _> = rights.columns.iter().map(|(attnum, acl)| (*attnum, less(acl))).collect();
             columns.retain(|_, acl| !acl.0.is_empty());
-            let rights = Rights { acl: rights.acl.as_ref().map(less), columns, ..Rights::clone(&rights) };
+            let rights = ObjectPrivileges { acl: rights.acl.as_ref().map(less), columns, ..ObjectPrivileges::clone(&rights) };
             work.make(RoleChange::PutRights(rights))?;
         }
     }

@@ -2,19 +2,20 @@
 
 use std::sync::Arc;
 
+use catalog::objects::policies::Policy;
+use catalog::objects::privileges::PUBLIC;
+use catalog::objects::roles::ObjectPrivileges;
 use catalog::objects::{Table, ViewQuery};
-use catalog::policies::Policy;
-use catalog::privileges::PUBLIC;
-use catalog::roles::{Rights, RoleChange};
 use catalog::state::CatalogState;
+use catalog::state::changes::RoleChange;
 use common::error::{Report, Severity};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::names::split_name;
-use sql::parse::{Syntax, parse_generated};
-use sql::policy_syntax::{PolicyClauses, PolicyStatement};
-use sql::role_syntax::RoleName;
 use sqlparser::ast::{Expr, ObjectName, Statement};
+use syntax::parse::{Syntax, parse_generated};
+use syntax::statement::policy::{PolicyClauses, PolicyStatement};
+use syntax::statement::role::RoleName;
 
 use crate::change::ids::Ids;
 use crate::expression::stored_query::stored_query;
@@ -54,8 +55,8 @@ pub(super) fn work_out(work: &mut Work<'_>, statement: &PolicyStatement, ids: &m
 
 /// ALTER TABLE … ROW LEVEL SECURITY.
 pub(crate) fn switch(work: &mut Work<'_>, table: Oid, enables: Option<bool>, forces: Option<bool>) -> Result<(), Report> {
-    let known = work.state.rights(table).map(|known| Rights::clone(known));
-    let mut rights = known.unwrap_or_else(|| Rights::of_owner(table, work.state.owner(table)));
+    let known = work.state.rights(table).map(|known| ObjectPrivileges::clone(known));
+    let mut rights = known.unwrap_or_else(|| ObjectPrivileges::of_owner(table, work.state.owner(table)));
     rights.row_security.is_enabled = enables.unwrap_or(rights.row_security.is_enabled);
     rights.row_security.is_forced = forces.unwrap_or(rights.row_security.is_forced);
     work.make(RoleChange::PutRights(rights))

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
-use catalog::roles::{Attributes, BOOTSTRAP, DATABASE_OWNER, FIRST_USER_OID, LoginSettings, Member, Role, RoleChange};
+use catalog::objects::roles::{Attributes, BOOTSTRAP, DATABASE_OWNER, FIRST_USER_OID, LoginSettings, Member, Role};
 use catalog::state::CatalogState;
+use catalog::state::changes::{Change, RoleChange};
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::{CatalogVersion, Oid, Timestamp};
@@ -16,10 +16,10 @@ use executor::session::set_statement::assigned;
 use schema::built_in::lookup;
 use schema::passwords;
 use schema::settings::Settings;
-use sql::grant_syntax::GrantRole;
-use sql::role_syntax::{RoleName, RoleOption, RoleStatement, SettingChange};
 use sqlparser::ast::Statement;
-use types::text_input;
+use syntax::statement::grant::GrantRole;
+use syntax::statement::role::{RoleName, RoleOption, RoleStatement, SettingChange};
+use types::value::text_input;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};

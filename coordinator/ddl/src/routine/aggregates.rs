@@ -1,19 +1,21 @@
 //! CREATE AGGREGATE.
 
-use catalog::routines::{Aggregate, AggregateKind, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Step, Volatility};
+use binder::IndexPart;
+use catalog::objects::routines::{
+    Aggregate, AggregateKind, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Step, Volatility,
+};
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use functions::context::{ExprContext, ParameterTypes};
-use functions::routines::{Chosen, choose, concrete};
+use functions::resolve::routines::{Chosen, choose, concrete};
 use schema::built_in::functions::any_function_named;
 use schema::names::split_name;
 use schema::routine_signatures::called_type;
-use sql::IndexPart;
-use sql::aggregate_syntax::CreateAggregate;
 use sqlparser::ast::ObjectName;
-use types::quoting::{quote_ident, quote_literal};
+use syntax::statement::aggregate::CreateAggregate;
+use types::text::quoting::{quote_ident, quote_literal};
 
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::plain_name;
@@ -112,9 +114,9 @@ fn of_server(
         "-" => types.last().cloned().unwrap_or(RoutineType::Pseudo("anyelement".into())),
         name if name.starts_with("any") => RoutineType::Pseudo(name.to_owned()),
         name => {
-            let tree = sql::parse::parse_type(name)?;
-            let ty =
-                sql::bind::type_name::sql_type(&tree, &functions::context::SessionSettings::default()).map_err(|error| error.report())?;
+            let tree = syntax::parse::parse_type(name)?;
+            let ty = binder::expr::type_name::sql_type(&tree, &functions::context::SessionSettings::default())
+                .map_err(|error| error.report())?;
             RoutineType::Value(ty)
         }
     };
@@ -148,8 +150,8 @@ fn check_transition(create: &CreateAggregate, transition: &Called, state: &Routi
 }
 
 fn check_initial(around: &DdlContext, initial: &str, ty: SqlType) -> Result<(), Report> {
-    let text = format!("CAST({} AS {})", quote_literal(initial), sql::pinning::type_name(ty));
-    let bound = sql::bind_index_part(&text, &[], IndexPart::Expression, &around.settings);
+    let text = format!("CAST({} AS {})", quote_literal(initial), binder::pinning::type_name(ty));
+    let bound = binder::bind_index_part(&text, &[], IndexPart::Expression, &around.settings);
     // Places in a text that nobody has written.
     bound.map(|_| ()).map_err(|error| Report { position: None, ..error.report() })
 }
@@ -189,9 +191,9 @@ fn called(around: &DdlContext, function: &ObjectName, types: &[RoutineType], arg
         // Of a polymorphic aggregate.
         None => types[0].clone(),
         Some(values) => {
-            let nulls: Vec<String> = values.iter().map(|ty| format!("CAST(NULL AS {})", sql::pinning::type_name(*ty))).collect();
+            let nulls: Vec<String> = values.iter().map(|ty| format!("CAST(NULL AS {})", binder::pinning::type_name(*ty))).collect();
             let text = format!("{function}({})", nulls.join(", "));
-            let bound = sql::bind_index_part(&text, &[], IndexPart::Expression, settings).map_err(|_| missing())?;
+            let bound = binder::bind_index_part(&text, &[], IndexPart::Expression, settings).map_err(|_| missing())?;
             RoutineType::Value(bound.ty.without_typmod())
         }
     };

@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
-use catalog::operators::{Cast, CastContext, CastMethod};
-use catalog::privileges::Members;
-use catalog::roles::BOOTSTRAP;
-use catalog::routines::RoutineType;
+use binder::expr::type_name::named_type;
+use catalog::objects::operators::{Cast, CastContext, CastMethod};
+use catalog::objects::privileges::Members;
+use catalog::objects::roles::BOOTSTRAP;
+use catalog::objects::routines::RoutineType;
+use catalog::state::changes::Change;
 use common::composites::relation_of_row_type;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use executor::session::SessionState;
 use functions::context::{CastContext as Context, ExprContext, ParameterTypes};
-use sql::bind::type_name::named_type;
-use sql::operator_statements::{CastContextSyntax, CastMethodSyntax, CastStatement, CastTypes};
-use sql::routine_syntax::{ArgumentSyntax, RoutineName, RoutineWord};
 use sqlparser::ast::DataType;
+use syntax::statement::operator_and_cast::{CastContextSyntax, CastMethodSyntax, CastStatement, CastTypes};
+use syntax::statement::routine::{ArgumentSyntax, RoutineName, RoutineWord};
 
 use crate::change::ids::Ids;
 use crate::comment;

@@ -2,9 +2,9 @@
 //!
 //! An operator may name another as its commutator or negator before that is there: then it is made as a shell, without a function.
 
-use catalog::changes::Change;
-use catalog::operators::{Operator, OperatorFunction};
-use catalog::routines::RoutineType;
+use catalog::objects::operators::{Operator, OperatorFunction};
+use catalog::objects::routines::RoutineType;
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -12,9 +12,9 @@ use common::types::Scalar;
 use executor::session::SessionState;
 use schema::built_in::functions::estimator;
 use schema::names::folded;
-use sql::operator_statements::{CreateOperator, OperatorChange, OperatorStatement};
-use sql::operator_syntax::OperatorName;
 use sqlparser::ast::{DataType, ObjectName};
+use syntax::operator::OperatorName;
+use syntax::statement::operator_and_cast::{CreateOperator, OperatorChange, OperatorStatement};
 
 use crate::change::ids::Ids;
 use crate::comment;

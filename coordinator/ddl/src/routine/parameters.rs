@@ -1,6 +1,6 @@
 //! What the parameters of a function must be like.
 
-use catalog::routines::{ArgumentMode, RoutineArgument, RoutineType};
+use catalog::objects::routines::{ArgumentMode, RoutineArgument, RoutineType};
 use common::error::Report;
 use common::sqlstate::SqlState;
 

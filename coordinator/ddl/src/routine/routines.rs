@@ -3,9 +3,10 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use catalog::changes::Change;
+use binder::expr::type_name::named_type;
 use catalog::objects::Comment;
-use catalog::routines::{ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility};
+use catalog::objects::routines::{ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility};
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -16,12 +17,11 @@ use executor::session::SessionState;
 use functions::context::SessionSettings;
 use schema::names::folded;
 use schema::privileges::check_routine;
-use sql::bind::type_name::named_type;
-use sql::operator_statements::{CastStatement, OperatorStatement};
-use sql::routine_syntax::{
+use sqlparser::ast::{DataType, Expr, ObjectName, visit_expressions};
+use syntax::statement::operator_and_cast::{CastStatement, OperatorStatement};
+use syntax::statement::routine::{
     ArgumentSyntax, ArgumentWord, CreateRoutine, ReturnsSyntax, RoutineChange, RoutineName, RoutineOption, RoutineStatement, RoutineWord,
 };
-use sqlparser::ast::{DataType, Expr, ObjectName, visit_expressions};
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
@@ -340,8 +340,8 @@ fn default_text(default: &Expr, ty: &RoutineType, around: &DdlContext) -> Result
     }
     // Whatever a polymorphic one is, it can be written.
     let ty = if let RoutineType::Value(ty) = ty { *ty } else { Scalar::Text.into() };
-    let meaning = |text: &str, settings: &SessionSettings| sql::bind_expression(text, &[], ty, settings).ok().map(|bound| bound.expr);
-    sql::pinning::pinned_text(&default.to_string(), &around.settings, meaning)
+    let meaning = |text: &str, settings: &SessionSettings| binder::bind_expression(text, &[], ty, settings).ok().map(|bound| bound.expr);
+    binder::pinning::pinned_text(&default.to_string(), &around.settings, meaning)
 }
 
 fn domain_of(around: &DdlContext, ty: &DataType) -> Option<Oid> {

@@ -2,8 +2,8 @@
 //!
 //! A table that gets its primary key later, as in a restore, ends up stored like one that was created with it: the key takes the place of the hidden row id.
 
-use catalog::changes::Change;
 use catalog::objects::{Enforcement, IndexState, PartitionMethod, Partitioning, Table, UniqueConstraint};
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;

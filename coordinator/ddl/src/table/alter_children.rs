@@ -9,8 +9,8 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use schema::names::folded;
-use sql::alter_table_syntax::{TableAction, TriggerChoice};
 use sqlparser::ast::{AlterColumnOperation, AlterTableOperation, ColumnDef, ColumnOption, DropBehavior, TableConstraint};
+use syntax::statement::alter_table::{TableAction, TriggerChoice};
 
 use crate::change::proposal::redefine;
 use crate::change::table_locks::locked;

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
+use binder::expr::type_name::named_type;
+use binder::pinning::type_name;
 use catalog::objects::{Column, Enforcement, ForeignKey, Generated, Index, IndexScope, PartitionMethod, Partitioning, Table, View};
-use catalog::roles::RoleChange;
 use catalog::state::CatalogState;
+use catalog::state::changes::{Change, RoleChange};
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
@@ -14,10 +15,8 @@ use common::types::{Scalar, SqlType};
 use executor::inner_queries::has_row;
 use executor::session::SessionState;
 use partition::key::KeySchema;
-use sql::bind::type_name::named_type;
-use sql::pinning::type_name;
 use sqlparser::ast::{AlterColumnOperation, DataType, Expr, ObjectName};
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::change::proposal::{propose, redefine, too_many_attempts};
 use crate::definition::foreign_key;
@@ -136,7 +135,7 @@ pub(super) async fn set_type(
     if let Some(default) = &default {
         // Casts to the new type as an assignment does.
         let typed = format!("CAST({default} AS {})", type_name(column.ty));
-        sql::bind_expression(&typed, &[], ty, &around.settings.for_definition()).map_err(|_| {
+        binder::bind_expression(&typed, &[], ty, &around.settings.for_definition()).map_err(|_| {
             Report::new(SqlState::DATATYPE_MISMATCH, format!("default for column \"{name}\" cannot be cast automatically to type {ty}"))
         })?;
     }
@@ -155,8 +154,8 @@ pub(super) async fn set_type(
         if let Some(default) = default.filter(|_| ty.without_typmod() != from.without_typmod() || from.scalar == Scalar::Interval) {
             // The default keeps its value: it is cast from the type that it had.
             let is_literal =
-                matches!(sql::parse::parse_expression(&default)?, Expr::Value(literal) if literal.clone().into_string().is_some());
-            let is_plain = !is_literal && sql::bind_expression(&default, &[], ty, &around.settings.for_definition()).is_ok();
+                matches!(syntax::parse::parse_expression(&default)?, Expr::Value(literal) if literal.clone().into_string().is_some());
+            let is_plain = !is_literal && binder::bind_expression(&default, &[], ty, &around.settings.for_definition()).is_ok();
             column.default = Some(if is_plain { default } else { format!("CAST({default} AS {})", type_name(from)) });
         }
         let KeySchema { hash_columns, hash_buckets, .. } = table.partitioning.key;
@@ -206,7 +205,7 @@ fn new_value(around: &DdlContext, table: &Table, column: &Column, ty: SqlType, u
     let name = &column.name;
     if let Some(using) = using {
         let text = stored_expression::stored_text(using, around)?;
-        sql::bind_expression(&text, &columns, ty, &around.settings).map_err(|e| {
+        binder::bind_expression(&text, &columns, ty, &around.settings).map_err(|e| {
             let report = e.report();
             if report.sqlstate != SqlState::DATATYPE_MISMATCH {
                 return report;
@@ -217,7 +216,7 @@ fn new_value(around: &DdlContext, table: &Table, column: &Column, ty: SqlType, u
         return Ok(text);
     }
     let own = quote_ident(name);
-    sql::bind_expression(&own, &columns, ty, &around.settings).map_err(|_| {
+    binder::bind_expression(&own, &columns, ty, &around.settings).map_err(|_| {
         let message = format!("column \"{name}\" cannot be cast automatically to type {ty}");
         Report::new(SqlState::DATATYPE_MISMATCH, message).with_hint(format!("You might need to specify \"USING {own}::{ty}\"."))
     })?;

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
 use catalog::objects::{ForeignKey, Table};
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -16,7 +16,7 @@ use executor::locks::lock_table::lock_table;
 use executor::session::SessionState;
 use rpc::worker_api::LockMode;
 use sqlparser::ast::ConstraintCharacteristics;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, redefine, too_many_attempts, with_next_epochs};

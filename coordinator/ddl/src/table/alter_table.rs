@@ -1,7 +1,7 @@
 //! What the actions of ALTER TABLE do to one table: one proposal for each.
 
-use catalog::changes::Change;
 use catalog::objects::{Check, Column, Enforcement, Generated, Index, Table};
+use catalog::state::changes::Change;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
@@ -12,9 +12,9 @@ use executor::session::SessionState;
 use query::row_expression::RowExpression;
 use schema::names::folded;
 use schema::target_table::{check_domain, guard};
-use sql::alter_table_syntax::TableAction;
 use sqlparser::ast::{AlterTableOperation, DropBehavior, TableConstraint};
-use types::quoting::quote_ident;
+use syntax::statement::alter_table::TableAction;
+use types::text::quoting::quote_ident;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, redefine, too_many_attempts, with_next_epochs};
@@ -285,7 +285,7 @@ pub(super) async fn add_column(
 
 fn is_volatile(column: &Column, around: &DdlContext) -> Result<bool, Report> {
     let Some(text) = &column.default else { return Ok(false) };
-    let bound = sql::bind_expression(text, &[], column.ty, &around.settings.for_definition()).map_err(|e| e.report())?;
+    let bound = binder::bind_expression(text, &[], column.ty, &around.settings.for_definition()).map_err(|e| e.report())?;
     Ok(bound.expr.is_volatile())
 }
 
@@ -330,7 +330,7 @@ fn default_now(default: &Option<String>, ty: SqlType, around: &DdlContext) -> Re
     match default {
         None => Ok(Datum::Null),
         Some(text) => {
-            let bound = sql::bind_expression(text, &[], ty, &around.settings.for_definition()).map_err(|e| e.report())?;
+            let bound = binder::bind_expression(text, &[], ty, &around.settings.for_definition()).map_err(|e| e.report())?;
             if bound.expr.is_volatile() {
                 return Err(Report::unsupported("ADD COLUMN with a volatile default"));
             }

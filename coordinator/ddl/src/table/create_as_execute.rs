@@ -6,12 +6,12 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use schema::names::split_name;
-use sql::parse::{Syntax, parse_type};
-use sql::rewrites::EXECUTED;
 use sqlparser::ast::{
     CastKind, CreateTable, Expr, FunctionArg, FunctionArgExpr, ObjectName, Query, SetExpr, Statement, TableFactor, Value,
     visit_expressions_mut,
 };
+use syntax::parse::{Syntax, parse_type};
+use syntax::rewrite::EXECUTED;
 
 /// The statement with the query that it names; `None` when it has one of its own.
 pub(super) fn resolved(session: &SessionState, create: &CreateTable) -> Result<Option<CreateTable>, Report> {
@@ -52,7 +52,7 @@ fn no_query() -> Report {
     Report::new(SqlState::WRONG_OBJECT_TYPE, "prepared statement is not a SELECT")
 }
 
-/// The name and the arguments of an EXECUTE, as `sql::rewrites` has written it.
+/// The name and the arguments of an EXECUTE, as `syntax::rewrite` has written it.
 fn executed(query: &Query) -> Option<(String, Vec<Expr>)> {
     let SetExpr::Select(select) = query.body.as_ref() else { return None };
     let TableFactor::Table { name, args: Some(args), .. } = &select.from.first()?.relation else { return None };

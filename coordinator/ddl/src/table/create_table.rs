@@ -2,20 +2,19 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
-use catalog::objects::{Column, Inheritance, Materialized, Table};
-use catalog::partitions::PartitionBound;
-use catalog::temporary::OnCommit;
+use binder::bound::BoundStatement;
+use catalog::objects::declarative_partitions::PartitionBound;
+use catalog::objects::{Column, Inheritance, Materialized, OnCommit, Table};
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::{SessionState, temporary_tables};
-use sql::bound::BoundStatement;
-use sql::partition_clause::{Method, PartitionClause};
-use sql::table_syntax::{LIKE_COLUMN, TYPE_COLUMN, like_of};
 use sqlparser::ast::{CreateTable, ObjectName, Query, Statement};
+use syntax::rewrite::create_table::{LIKE_COLUMN, TYPE_COLUMN, like_of};
+use syntax::statement::partition_clause::{Method, PartitionClause};
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
@@ -286,12 +285,12 @@ async fn fill(session: &mut SessionState, create: &CreateTable, query: &Query) -
         return Ok(StatementResult::Command("CREATE TABLE AS".into()));
     }
     // Changes in WITH stand before the whole statement.
-    let with = query.with.as_ref().filter(|with| with.cte_tables.iter().any(sql::is_change));
+    let with = query.with.as_ref().filter(|with| with.cte_tables.iter().any(binder::is_change));
     let text = match with {
         Some(with) => format!("{with} INSERT INTO {} {}", create.name, Query { with: None, ..query.clone() }),
         None => format!("INSERT INTO {} {query}", create.name),
     };
-    let parsed = sql::parse::parse_generated(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
+    let parsed = syntax::parse::parse_generated(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
     let mut insert = Prepared::bind(session, &parsed, Vec::new())?;
     insert.allow_insert(session);
     match executor::execute::execute_inside(session, &Arc::new(insert)).await? {

@@ -1,13 +1,13 @@
 //! Identity columns in ALTER TABLE, and generated ones that become plain.
 
-use catalog::changes::Change;
 use catalog::objects::Generated;
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
-use sql::sequence_syntax::SequenceOptions;
 use sqlparser::ast::GeneratedAs;
+use syntax::sequence_options::SequenceOptions;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::redefine;

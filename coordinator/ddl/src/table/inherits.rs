@@ -1,7 +1,7 @@
 //! INHERITS of CREATE TABLE, and ALTER TABLE … INHERIT and NO INHERIT.
 //!
 //! A table that inherits has the columns and CHECK constraints of its parents as its own; [`Inheritance`] says of each how many parents have it. What its
-//! parents' names mean to a query is in [`query::table_tree`], what a change of a parent does to it in [`crate::table::alter_children`].
+//! parents' names mean to a query is in [`query::access::table_tree`], what a change of a parent does to it in [`crate::table::alter_children`].
 
 use std::sync::Arc;
 

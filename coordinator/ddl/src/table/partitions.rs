@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
+use catalog::objects::declarative_partitions::{PartitionBound, PartitionKey, PartitionStrategy, RangeEnd};
 use catalog::objects::{ForeignKey, Table, UniqueConstraint};
-use catalog::partitions::{PartitionBound, PartitionKey, PartitionStrategy, RangeEnd};
+use catalog::state::changes::Change;
 use common::collations::Collation;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
@@ -20,7 +20,7 @@ use query::row_expression::RowExpression;
 use schema::partition_routing::{Membership, ends};
 use sqlparser::ast::{Expr, ForValues, ObjectName, PartitionBoundValue};
 use types::format_settings::FormatSettings;
-use types::quoting::{quote_ident, quote_literal};
+use types::text::quoting::{quote_ident, quote_literal};
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{redefine, with_next_epochs};
@@ -201,7 +201,7 @@ fn read(around: &DdlContext, parent: &Table, tree: &ForValues) -> Result<Partiti
         return Err(Report::unsupported("a partition of a key in this collation"));
     }
     let constant = |expr: &Expr, ty: SqlType| -> Result<Datum, Report> {
-        let bound = sql::bind_expression(&expr.to_string(), &[], ty, &around.settings)
+        let bound = binder::bind_expression(&expr.to_string(), &[], ty, &around.settings)
             .map_err(|e| Report { message: e.report().message.replace("this expression", "partition bound"), ..e.report() })?;
         RowExpression::compile(&bound.expr, &[], &[], ty, &around.settings)?.evaluate(&[], &[])
     };
@@ -250,7 +250,7 @@ fn condition(parent: &Table, bound: &PartitionBound) -> Option<String> {
     let key = parent.partition_key.as_ref()?;
     let columns: Vec<_> = key.columns.iter().filter_map(|attnum| parent.column(*attnum)).collect();
     // It is read as a value of what it is compared with.
-    let literal = |value: &Datum, ty: SqlType| quote_literal(&types::text_output::to_text(value, ty, &FormatSettings::default()));
+    let literal = |value: &Datum, ty: SqlType| quote_literal(&types::value::text_output::to_text(value, ty, &FormatSettings::default()));
     match bound {
         PartitionBound::List(values) => {
             let name = quote_ident(&columns.first()?.name);
@@ -423,7 +423,7 @@ pub(super) async fn detach(session: &mut SessionState, parent: Oid, partition: &
     redefine(session, table.oid, |table, around| {
         inherits::leave(table, &parent)?;
         table.partition_bound = None;
-        // A snapshot from before has the partition's rows in the table ([`query::table_tree`]).
+        // A snapshot from before has the partition's rows in the table ([`query::access::table_tree`]).
         Ok(vec![Change::PutPartitionMap(with_next_epochs(&around.state, &parent)?)])
     })
     .await

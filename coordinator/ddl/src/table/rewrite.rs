@@ -6,11 +6,11 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
 use catalog::objects::{Column, Enforcement, Index, IndexScope, IndexState, PartitionMap, Table};
 use catalog::placement;
-use catalog::shadow::own_name;
 use catalog::state::CatalogState;
+use catalog::state::changes::Change;
+use catalog::state::pending::own_name;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -18,7 +18,7 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::session::definer::prepare_as_server;
 use partition::key::{KeyColumn, KeySchema};
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::propose_now;
@@ -156,7 +156,7 @@ async fn fill(session: &mut SessionState, old: &Table, hidden: &Table, rewrite: 
     let own = || format!("SELECT {} FROM ONLY {}", values.join(", "), quoted(old.oid));
     let source = rewrite.source.clone().unwrap_or_else(own);
     let text = format!("INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE {source}", quoted(hidden.oid), names.join(", "));
-    let parsed = sql::parse::parse_generated(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?.own();
+    let parsed = syntax::parse::parse_generated(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?.own();
     // The table's own rows are all there, whatever its owner may see of them.
     let insert = match rewrite.source {
         Some(_) => session.prepare(&parsed, Vec::new())?,

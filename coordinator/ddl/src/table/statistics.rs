@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
 use catalog::objects::Table;
-use catalog::statistics::Statistics;
+use catalog::objects::statistics::Statistics;
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::names::{folded, split_name};
-use sql::statistics_syntax::StatisticsStatement;
 use sqlparser::ast::{Expr, Ident, ObjectName};
+use syntax::statement::statistics::StatisticsStatement;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};

@@ -2,8 +2,8 @@
 //!
 //! ON COMMIT actions run as a separate step just after the commit, which is safe because no other session sees these tables.
 
-use catalog::changes::Change;
-use catalog::temporary::OnCommit;
+use catalog::objects::OnCommit;
+use catalog::state::changes::Change;
 use common::error::Report;
 use executor::session::SessionState;
 use executor::session::temporary_tables::tables_of_commit;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
 use catalog::objects::{Sequence, SequencePosition, Table};
 use catalog::placement;
 use catalog::state::CatalogState;
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use executor::locks::lock_table::lock_table;
@@ -15,7 +15,7 @@ use executor::triggers::{Event, fire_for_statement, of_table};
 use rpc::worker_api::LockMode;
 use schema::names::split_name;
 use sqlparser::ast::{CascadeOption, ObjectName, Truncate, TruncateIdentityOption};
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, propose_now, too_many_attempts};
@@ -177,7 +177,7 @@ async fn delete_from(session: &mut SessionState, around: &DdlContext, tables: &[
     for table in tables {
         let schema = around.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
         let text = format!("DELETE FROM ONLY {}.{}", quote_ident(&schema), quote_ident(&table.name));
-        let parsed = sql::parse::parse_statements(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
+        let parsed = syntax::parse::parse_statements(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
         let delete = definer::prepare_as_server(session, &parsed, Vec::new())?;
         executor::execute::execute_inside(session, &delete).await?;
     }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
 use catalog::objects::{Enforcement, Index, Table, UniqueConstraint};
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;

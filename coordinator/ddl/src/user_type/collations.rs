@@ -1,16 +1,16 @@
 //! CREATE and DROP COLLATION.
 
-use catalog::changes::Change;
+use binder::expr::collation::named_collation;
+use catalog::state::changes::Change;
 use common::collations::{Collation, CollationDefinition};
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::names::folded;
-use sql::bind::collation::named_collation;
 use sqlparser::ast::{CreateCollation, CreateCollationDefinition, Expr, ObjectName, SqlOption};
-use types::collation::Rules;
-use types::quoting::quote_ident;
+use types::text::collation::Rules;
+use types::text::quoting::quote_ident;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
+use binder::expr::type_name::named_type;
+use catalog::state::changes::Change;
 use common::composites::{Attribute, RowDefinition, RowType};
 use common::error::{Report, SqlError};
 use common::ids::Oid;
@@ -12,10 +13,9 @@ use common::user_types::{UserType, UserTypeKind};
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::names::folded;
-use sql::alter_table_syntax::TableAction;
-use sql::bind::type_name::named_type;
-use sql::type_syntax::AttributeChange;
 use sqlparser::ast::{AlterTableOperation, ColumnDef, DataType, Ident, ObjectName, UserDefinedTypeCompositeAttributeDef};
+use syntax::statement::alter_table::TableAction;
+use syntax::statement::alter_type::AttributeChange;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};

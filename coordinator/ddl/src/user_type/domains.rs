@@ -1,9 +1,11 @@
-//! CREATE DOMAIN and ALTER DOMAIN, which come as a column definition and as ALTER TABLE ([`sql::domain_syntax`]).
+//! CREATE DOMAIN and ALTER DOMAIN, which come as a column definition and as ALTER TABLE ([`syntax::rewrite::domain`]).
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use catalog::changes::Change;
+use binder::expr::type_name::{NamedType, named_type};
+use binder::pinning::pinned_text;
+use catalog::state::changes::Change;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use common::type_aliases::{AliasDefinition, TypeAlias};
@@ -13,14 +15,12 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use functions::context::SessionSettings;
 use schema::names::folded;
-use sql::alter_table_syntax::TableAction;
-use sql::bind::type_name::{NamedType, named_type};
-use sql::domain_syntax::VALUE;
-use sql::pinning::pinned_text;
 use sqlparser::ast::{
     AlterColumnOperation, AlterTableOperation, ColumnDef, ColumnOption, DataType, Expr, ObjectName, TableConstraint, visit_expressions_mut,
 };
-use types::quoting::quote_ident;
+use syntax::rewrite::domain::VALUE;
+use syntax::statement::alter_table::TableAction;
+use types::text::quoting::quote_ident;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
@@ -127,10 +127,10 @@ fn add_check(
     });
     let expression = condition.to_string();
     // Its places are not those of the statement.
-    sql::bind_check(&expression, &[(VALUE.to_owned(), domain.base, None)], settings)
+    binder::bind_check(&expression, &[(VALUE.to_owned(), domain.base, None)], settings)
         .map_err(|e| Report { position: None, ..e.report() })?;
     let value = [(VALUE.to_owned(), domain.base, None)];
-    let meaning = |text: &str, settings: &SessionSettings| sql::bind_check(text, &value, settings).ok().map(|bound| bound.expr);
+    let meaning = |text: &str, settings: &SessionSettings| binder::bind_check(text, &value, settings).ok().map(|bound| bound.expr);
     let expression = pinned_text(&expression, settings, meaning)?;
     let is_taken = |name: &str| domain.checks.iter().any(|check| check.name == name);
     let name = match called {

@@ -1,6 +1,6 @@
 //! CREATE TYPE … AS ENUM, and adding and renaming labels.
 
-use catalog::changes::Change;
+use catalog::state::changes::Change;
 use common::enums::{EnumDefinition, EnumLabel, EnumType, LABEL_DISTANCE};
 use common::error::Report;
 use common::ids::Oid;

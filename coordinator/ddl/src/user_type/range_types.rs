@@ -1,8 +1,9 @@
 //! CREATE TYPE … AS RANGE: the types of ranges and multiranges over a type, and the functions that make their values.
 
-use catalog::changes::Change;
+use binder::expr::type_name::sql_type;
 use catalog::objects::Schema;
-use catalog::routines::{ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility};
+use catalog::objects::routines::{ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility};
+use catalog::state::changes::Change;
 use common::collations::Collation;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
@@ -14,7 +15,6 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::names::split_name;
 use schema::routine_signatures::INTERNAL;
-use sql::bind::type_name::sql_type;
 use sqlparser::ast::{ObjectName, UserDefinedTypeRangeOption};
 
 use crate::change::ids::Ids;
@@ -122,8 +122,8 @@ fn subtype(around: &DdlContext, options: &[UserDefinedTypeRangeOption]) -> Resul
     let subtype = if subtype.alias.is_some() { subtype } else { subtype.without_typmod() };
     // It would serve GiST indexes: it is looked for, and not kept.
     if let Some(name) = difference {
-        let null = format!("NULL::{}", sql::pinning::type_name(subtype.without_typmod()));
-        let call = sql::bind_expression(&format!("{name}({null}, {null})"), &[], Scalar::Float8.into(), &around.settings);
+        let null = format!("NULL::{}", binder::pinning::type_name(subtype.without_typmod()));
+        let call = binder::bind_expression(&format!("{name}({null}, {null})"), &[], Scalar::Float8.into(), &around.settings);
         call.map_err(|error| Report { position: None, hint: None, ..error.report() })?;
     }
     Ok((subtype, collation))

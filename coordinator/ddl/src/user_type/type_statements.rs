@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use catalog::changes::Change;
 use catalog::objects::Schema;
+use catalog::state::changes::Change;
 use common::composites::{RowDefinition, RowType};
 use common::enums::{EnumDefinition, EnumType};
 use common::error::Report;
@@ -14,7 +14,7 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::names::folded;
 use sqlparser::ast::{AlterTypeOperation, ObjectName, Statement, UserDefinedTypeRepresentation};
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use binder::schema::defining_query;
 use catalog::objects::{Materialized, Table};
 use common::error::Report;
 use common::ids::Oid;
@@ -13,11 +14,10 @@ use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::{SessionState, definer};
 use schema::names::split_name;
-use sql::object_syntax::ObjectKind;
-use sql::schema::defining_query;
-use sql::view_syntax::WITHOUT_DATA;
 use sqlparser::ast::helpers::stmt_create_table::CreateTableBuilder;
 use sqlparser::ast::{ColumnDef, CreateView, DataType, ObjectName};
+use syntax::rewrite::create_view::WITHOUT_DATA;
+use syntax::statement::object::ObjectKind;
 
 use crate::definition::storage_parameters::table_parameters;
 use crate::lookup::context::DdlContext;

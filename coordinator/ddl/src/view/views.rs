@@ -1,8 +1,9 @@
 //! CREATE VIEW and ALTER VIEW.
 
-use catalog::changes::Change;
+use binder::bound::BoundStatement;
 use catalog::objects::{View, ViewQuery};
 use catalog::state::CatalogState;
+use catalog::state::changes::Change;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -11,10 +12,9 @@ use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::{SessionState, temporary_tables};
 use schema::names::folded;
-use sql::alter_table_syntax::TableAction;
-use sql::bound::BoundStatement;
-use sql::view_syntax::CHECK_OPTION;
 use sqlparser::ast::{AlterColumnOperation, AlterTableOperation, CreateView, Expr, Ident, ObjectName, Statement};
+use syntax::rewrite::create_view::CHECK_OPTION;
+use syntax::statement::alter_table::TableAction;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
@@ -130,7 +130,7 @@ fn updatable_columns(session: &SessionState, view: &View, schema: &str) -> Resul
         return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message).with_detail("Valid values are \"local\" and \"cascaded\"."));
     }
     let info = schema::schema_view::view_info(view, schema);
-    match sql::updatable_columns(&info, session.view().as_ref(), &session.expression_settings()) {
+    match binder::updatable_columns(&info, session.view().as_ref(), &session.expression_settings()) {
         Ok(columns) => Ok(columns),
         Err(error) if named.is_some() => {
             let message = "WITH CHECK OPTION is supported only on automatically updatable views";

@@ -28,6 +28,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use binder::bound::BoundStatement;
 use catalog::objects::{ForeignKey, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
@@ -37,7 +38,6 @@ use functions::context::SessionSettings;
 use futures::future::BoxFuture;
 use schema::foreign_keys::CompiledKey;
 use schema::schema_view::SchemaView;
-use sql::bound::BoundStatement;
 
 use crate::execute;
 use crate::prepared::Prepared;

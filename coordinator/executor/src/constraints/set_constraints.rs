@@ -1,12 +1,12 @@
 //! SET CONSTRAINTS.
 
 use catalog::objects::ForeignKey;
-use catalog::triggers::ConstraintTiming;
+use catalog::objects::triggers::ConstraintTiming;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use schema::names;
-use sql::object_syntax::ConstraintNames;
+use syntax::statement::object::ConstraintNames;
 
 use super::foreign_keys::check;
 use crate::result::StatementResult;

@@ -18,7 +18,7 @@ use schema::target_table::{SyncIndex, TargetTable, place, table_key};
 use schema::write_set::RowEvent;
 use txn::transaction::Transaction;
 use types::format_settings::FormatSettings;
-use types::quoting::{quote_ident, quote_literal};
+use types::text::quoting::{quote_ident, quote_literal};
 
 use crate::inner_queries::first_text;
 use crate::locks::lock_rows::{lock_at, lock_keys, lock_rows};
@@ -125,7 +125,8 @@ pub async fn check(session: &mut SessionState, table: Oid, constraint: Oid, rows
     let types: Vec<SqlType> = unique.columns.iter().filter_map(|attnum| target.table.column(*attnum)).map(|column| column.ty).collect();
     let is_it = |(_, values): &(Bytes, Vec<Datum>)| {
         // It is read as a value of what it is compared with.
-        let literal = |value: &Datum, ty: SqlType| quote_literal(&types::text_output::to_text(value, ty, &FormatSettings::default()));
+        let literal =
+            |value: &Datum, ty: SqlType| quote_literal(&types::value::text_output::to_text(value, ty, &FormatSettings::default()));
         let equal = names.iter().zip(values).zip(&types).map(|((name, value), ty)| format!("{name} = {}", literal(value, *ty)));
         format!("({})", equal.collect::<Vec<_>>().join(" AND "))
     };

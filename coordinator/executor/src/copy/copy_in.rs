@@ -12,12 +12,12 @@ use functions::context::{CatalogLookup, SessionSettings};
 use query::row_expression::RowExpression;
 use schema::target_table::TargetTable;
 use schema::target_tree::Member;
-use sql::copy_syntax::CopyCondition;
 use sqlparser::ast::{CopySource, Statement};
+use syntax::statement::copy::CopyCondition;
 use types::copy::{CopyFormat, CopyReader, CopyRow};
 use types::error::ValueError;
 use types::format_settings::FormatSettings;
-use types::{binary, text_input};
+use types::value::{binary, text_input};
 
 use crate::constraints::foreign_keys::check::finish_statement;
 use crate::copy::files;
@@ -123,7 +123,7 @@ pub fn begin(session: &mut SessionState, outer: &Prepared, tree: &Statement) -> 
             (Some(field), _) => Source::Field(field),
             (None, None) => Source::Default(None),
             (None, Some(text)) => {
-                let bound = sql::bind_expression(text, &[], column.ty, &reader).map_err(|e| e.report())?;
+                let bound = binder::bind_expression(text, &[], column.ty, &reader).map_err(|e| e.report())?;
                 Source::Default(Some(RowExpression::compile_here(&bound.expr, &[], &[], column.ty, &settings, Arc::clone(&lookup))?))
             }
         });
@@ -175,7 +175,7 @@ fn condition(
 ) -> Result<RowExpression, Report> {
     let columns: Vec<_> = table.relation.columns.iter().map(|column| (column.name.clone(), column.ty, column.collation)).collect();
     let types: Vec<SqlType> = columns.iter().map(|(_, ty, _)| *ty).collect();
-    let bound = sql::bind_copy_condition(&wanted.text, &columns, settings).map_err(|error| {
+    let bound = binder::bind_copy_condition(&wanted.text, &columns, settings).map_err(|error| {
         let report = error.report();
         Report { position: report.position.map(|at| at + wanted.position - 1), ..report }
     })?;
@@ -228,7 +228,7 @@ impl CopyIn {
                     return Err(self.rows.with_line(error.report(), line, shown));
                 }
             };
-            let visible = match types::object_names::with(names.clone(), || self.rows.take(&row, &session.input_format())) {
+            let visible = match types::system::object_names::with(names.clone(), || self.rows.take(&row, &session.input_format())) {
                 Ok(None) => continue,
                 Ok(Some(visible)) => visible,
                 Err(fault) => {

@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, Schema};
+use binder::bound::{BoundStatement, OutputColumn};
 use common::columns::array_from;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use schema::privileges;
-use sql::bound::{BoundStatement, OutputColumn};
-use sql::parse::parse_statements;
 use sqlparser::ast::{CopySource, Statement};
+use syntax::parse::parse_statements;
 use types::copy::CopyOptions;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::copy::files;
 use crate::copy::options::{CopyShape, copy_options};

@@ -6,7 +6,7 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use catalog::roles::{READ_SERVER_FILES, WRITE_SERVER_FILES};
+use catalog::objects::roles::{READ_SERVER_FILES, WRITE_SERVER_FILES};
 use common::error::Report;
 use common::sqlstate::SqlState;
 use sqlparser::ast::CopyTarget;

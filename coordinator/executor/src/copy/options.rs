@@ -2,9 +2,9 @@
 
 use common::error::Report;
 use common::sqlstate::SqlState;
-use sql::copy_syntax::{CopyOption, CopyValue, refused};
+use syntax::statement::copy::{CopyOption, CopyValue, refused};
 use types::copy::{CopyFormat, CopyOptions};
-use types::encodings::Charset;
+use types::text::encodings::Charset;
 
 fn wrong(message: impl Into<String>) -> Report {
     Report::new(SqlState::FEATURE_NOT_SUPPORTED, message)

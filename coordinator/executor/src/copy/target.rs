@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use binder::accesses::{AccessKind, Accesses};
+use binder::schema::{ColumnInfo, Generated, RelationInfo, RelationKind};
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use schema::privileges;
-use sql::accesses::{AccessKind, Accesses};
-use sql::schema::{ColumnInfo, Generated, RelationInfo, RelationKind};
 use sqlparser::ast::{Ident, ObjectName};
 
 use crate::session::SessionState;
@@ -21,7 +21,7 @@ impl CopyTable {
     /// Finds a table by name; without a list all of its columns are meant that are not generated.
     pub(crate) fn find(session: &SessionState, name: &ObjectName, columns: &[Ident], is_from: bool) -> Result<Self, Report> {
         let view = session.view();
-        let relation = sql::find_relation(name, view.as_ref(), &session.expression_settings()).map_err(|e| e.report())?;
+        let relation = binder::find_relation(name, view.as_ref(), &session.expression_settings()).map_err(|e| e.report())?;
         let has_trigger = is_from && relation.view.as_ref().is_some_and(|view| view.instead.insert);
         if relation.kind != RelationKind::Table && !has_trigger {
             let (direction, hint) = match is_from {
@@ -37,7 +37,7 @@ impl CopyTable {
         }
         let mut places = Vec::with_capacity(columns.len());
         for ident in columns {
-            let column = sql::ident_name(ident);
+            let column = syntax::ident::ident_name(ident);
             let at = relation.columns.iter().position(|c| c.name == column).ok_or_else(|| {
                 let message = format!("column \"{column}\" of relation \"{}\" does not exist", relation.name);
                 Report::new(SqlState::UNDEFINED_COLUMN, message)

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use arrow::array::RecordBatch;
 use common::error::Report;
 use common::sqlstate::SqlState;
-use query::batch_sizes::{compacted, total_bytes};
+use query::memory::batch_sizes::{compacted, total_bytes};
 use query::memory::{Extent, Reservation, SpillFile};
 
 use super::scroll::Scroll;

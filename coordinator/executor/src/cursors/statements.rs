@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
+use binder::bound::{BoundCursor, BoundDeclare, BoundStatement};
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
-use sql::bound::{BoundCursor, BoundDeclare, BoundStatement};
-use sql::cursor_syntax::Movement;
+use syntax::statement::cursor::Movement;
 
 use crate::cursors::{self, Cursor, CursorParts, KEY_COLUMNS, Scroll, ScrollRows, missing};
 use crate::execute::execute_by_plan;

@@ -1,7 +1,7 @@
 //! The plan as a document: EXPLAIN (FORMAT JSON, YAML or XML). It has what the text has, line by line: an operator is a node, with those below it as its plans.
 
+use binder::bound::ExplainFormat;
 use common::types::Scalar;
-use sql::bound::ExplainFormat;
 use types::json::quote;
 
 /// How far each level of operators stands in.

@@ -1,10 +1,11 @@
-//! LOCK TABLE: at each worker that has partitions of the table, in the order of the workers. What it means there is in `worker::table_locks`.
+//! LOCK TABLE: at each worker that has partitions of the table, in the order of the workers. What it means there is in `worker::locks::tables`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use binder::schema::RelationKind;
+use catalog::objects::privileges::{ObjectClass, Privileges};
 use catalog::objects::{Table, WorkerState};
-use catalog::privileges::{ObjectClass, Privileges};
 use catalog::state::CatalogState;
 use common::error::{Report, SqlError};
 use common::ids::{CatalogVersion, Oid, RelationId, WorkerId};
@@ -12,7 +13,6 @@ use common::sqlstate::SqlState;
 use rpc::worker_api::{LockMode, LockTableRequest, LockWait, WaitLimit};
 use schema::privileges;
 use schema::schema_view::has_option;
-use sql::schema::RelationKind;
 use sqlparser::ast::{Lock, LockTableMode};
 
 use crate::prepared::Prepared;
@@ -29,7 +29,7 @@ pub async fn execute(session: &mut SessionState, prepared: &Prepared, lock: &Loc
     let wait = if lock.nowait { wait.with_limit(WaitLimit::No) } else { wait };
     let settings = session.expression_settings();
     for target in &lock.tables {
-        let info = sql::find_relation(&target.name, prepared.view.as_ref(), &settings).map_err(|e| e.report())?;
+        let info = binder::find_relation(&target.name, prepared.view.as_ref(), &settings).map_err(|e| e.report())?;
         let state = prepared.view.state();
         if matches!(info.kind, RelationKind::Sequence | RelationKind::MaterializedView) {
             let kind = privileges::relation_kind(state, info.oid);

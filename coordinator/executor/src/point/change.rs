@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use binder::bound::{BoundDelete, BoundUpdate};
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
@@ -9,7 +10,6 @@ use common::ids::Timestamp;
 use rpc::worker_api::{FoundRow, LockMode, LockRequest, LockWait, LockedRow, Precondition};
 use schema::isolation::concurrent_change;
 use schema::write_set::WriteSet;
-use sql::bound::{BoundDelete, BoundUpdate};
 use txn::transaction::{Committed, Transaction};
 
 use crate::point::expression::{Here, PointExpression};

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use binder::bound::BoundInsert;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
@@ -13,7 +14,6 @@ use query::row_expression::RowExpression;
 use schema::privileges;
 use schema::target_table::TargetTable;
 use schema::write_set::WriteSet;
-use sql::bound::BoundInsert;
 
 use crate::point::expression::{Here, PointExpression};
 use crate::point::planner::Planner;

@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use binder::bound::{Bound, BoundReturning, BoundStatement};
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
@@ -14,7 +15,6 @@ use datafusion::logical_expr::utils::split_conjunction;
 use parking_lot::Mutex;
 use query::row_expression::RowExpression;
 use schema::partition_routing::PartitionRouter;
-use sql::bound::{Bound, BoundReturning, BoundStatement};
 
 use crate::point::PointPlan;
 use crate::point::key::{equals_column, is_lossless};

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use binder::bound::BoundReturning;
 use common::error::Report;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
@@ -12,7 +13,6 @@ use functions::context::SessionSettings;
 use query::row_expression::RowExpression;
 use schema::schema_view::SchemaView;
 use schema::target_table::TargetTable;
-use sql::bound::BoundReturning;
 
 use crate::volatility::is_immutable;
 use crate::write::returning::Returning;
@@ -42,7 +42,7 @@ impl Planner<'_> {
 
     /// The same for WHERE over a table's rows.
     pub(crate) fn filter(&self, condition: &Expr, target: &TargetTable) -> Result<Option<RowExpression>, Report> {
-        let guarded = query::short_circuit::condition(condition.clone()).map_err(|e| query::errors::report(&e))?;
+        let guarded = query::optimizer::short_circuit::condition(condition.clone()).map_err(|e| query::errors::report(&e))?;
         self.compile(&guarded, &target.visible_types(), Scalar::Bool.into())
     }
 

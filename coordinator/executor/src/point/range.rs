@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use binder::bound::{Bound, BoundStatement, SimpleSelect};
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
@@ -17,13 +18,12 @@ use futures::future::try_join_all;
 use partition::hash::{HASH_PREFIX_LEN, bucket_ranges};
 use partition::prune::{Constraint, Pruned, key_ranges};
 use partition::range::KeyRange;
-use query::access::{WorkerPieces, pieces};
-use query::pruning::both;
+use query::access::constraints::both;
+use query::access::paths::{WorkerPieces, pieces};
 use query::row_expression::RowExpression;
 use rpc::worker_api::RangeRequest;
 use schema::schema_view::SchemaView;
 use schema::target_table::TargetTable;
-use sql::bound::{Bound, BoundStatement, SimpleSelect};
 
 use crate::point::key::is_lossless;
 use crate::point::planner::Planner;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use binder::bound::SimpleSelect;
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
 use query::row_expression::RowExpression;
 use schema::target_table::TargetTable;
-use sql::bound::SimpleSelect;
 
 use crate::point::PointPlan;
 use crate::point::key::PointKey;

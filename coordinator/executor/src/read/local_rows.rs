@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
+use binder::bound::WRITTEN_ROWS;
+use binder::given_rows::{fill_in, schema_of};
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
@@ -11,11 +13,9 @@ use datafusion::datasource::{MemTable, provider_as_source};
 use datafusion::logical_expr::{LogicalPlan, TableSource};
 use functions::sizes::row_bytes;
 use futures::StreamExt;
-use query::batch_sizes::total_bytes;
 use query::context::StatementContext;
+use query::memory::batch_sizes::total_bytes;
 use query::memory::{Reservation, batch_bytes};
-use sql::bound::WRITTEN_ROWS;
-use sql::given_rows::{fill_in, schema_of};
 
 use crate::read::select::run_plan;
 use crate::result::Rows;

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use binder::bound::BoundQuery;
+use binder::given_rows::fill_in;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::CatalogVersion;
@@ -12,8 +14,6 @@ use query::context::StatementContext;
 use query::planner::is_cacheable;
 use rpc::worker_api::{ReadAt, Reading};
 use schema::schema_view::SchemaView;
-use sql::bound::BoundQuery;
-use sql::given_rows::fill_in;
 use txn::snapshots::Snapshot;
 
 use crate::prepared::Prepared;

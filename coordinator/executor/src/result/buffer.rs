@@ -1,13 +1,13 @@
 //! Rows of a result that are all computed before the first is sent: values while they are few, batches that may spill when they are many.
 
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use binder::given_rows::schema_of;
 use common::columns::array_from;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::types::SqlType;
 use functions::sizes::row_bytes;
 use query::memory::{Spool, batch_bytes};
-use sql::given_rows::schema_of;
 
 use super::Rows;
 

@@ -212,7 +212,7 @@ pub fn only_row(plan: &LogicalPlan) -> Option<&[Expr]> {
 pub async fn row(
     session: &mut SessionState,
     prepared: &Prepared,
-    query: &sql::bound::BoundQuery,
+    query: &binder::bound::BoundQuery,
     parameters: &[Datum],
 ) -> Result<Option<Vec<Datum>>, Report> {
     let Some(expressions) = only_row(&query.plan) else { return Ok(None) };

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use catalog::routines::Routine;
+use catalog::objects::routines::Routine;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -15,7 +15,7 @@ use schema::routine_signatures::{is_apart, settings};
 use schema::session_roles::{Identity, SessionRoles};
 use schema::settings::Settings;
 use schema::settings::scope::SettingsScope;
-use sql::parse::ParsedStatement;
+use syntax::parse::ParsedStatement;
 
 use crate::prepared::Prepared;
 use crate::session::SessionState;

@@ -90,7 +90,7 @@ pub fn prepared_with_values(session: &SessionState, name: &ObjectName, arguments
     let settings = session.expression_settings();
     let mut values = Vec::with_capacity(types.len());
     for (number, (tree, ty)) in (1..).zip(arguments.iter().zip(&types)) {
-        let bound = sql::bind_parameter_value(&tree.to_string(), number, *ty, &settings).map_err(|e| e.report())?;
+        let bound = binder::bind_parameter_value(&tree.to_string(), number, *ty, &settings).map_err(|e| e.report())?;
         values.push(match resolve::constant(&bound.expr, *ty) {
             Some(value) => value,
             None => RowExpression::compile(&bound.expr, &[], &[], *ty, &settings)?.evaluate(&[], &[])?,

@@ -1,6 +1,6 @@
 //! SET ROLE and SET SESSION AUTHORIZATION: the role whose privileges a session's statements have.
 
-use catalog::privileges::Members;
+use catalog::objects::privileges::Members;
 use common::error::Report;
 use common::ids::Oid;
 use schema::session_roles::SessionRoles;

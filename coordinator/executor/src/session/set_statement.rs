@@ -2,7 +2,7 @@
 
 use schema::names::folded;
 use sqlparser::ast::{Expr, Ident, ObjectName, Set, Value};
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 /// The name in SET or RESET, in lower case.
 pub fn setting_name(name: &ObjectName) -> String {

@@ -8,7 +8,7 @@ use common::sqlstate::SqlState;
 use rpc::worker_api::{LockWait, ReadAt, Reading, WaitLimit};
 use schema::isolation::Modes;
 use schema::write_set::{Refusal, WriteSet};
-use sql::parse::ParsedStatement;
+use syntax::parse::ParsedStatement;
 use txn::commit_phase;
 use txn::pending_notifications::Work;
 use txn::schema_changes::SchemaChanges;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use catalog::objects::View;
-use catalog::triggers::Trigger;
+use catalog::objects::triggers::Trigger;
 use common::composites::RowType;
 use common::datum::Datum;
 use common::ids::Oid;

@@ -41,7 +41,7 @@ pub(crate) struct Stale {
     pub is_deleted: bool,
 }
 
-/// The table, key and version of a row of a plan that begins with them ([`sql::bound::ROW_IDENTITY`]). `None`: it is no row of the target, as an
+/// The table, key and version of a row of a plan that begins with them ([`binder::bound::ROW_IDENTITY`]). `None`: it is no row of the target, as an
 /// outer join may give.
 fn identity(batch: &RecordBatch, row: usize) -> Result<Option<(Oid, Bytes, Timestamp)>, Report> {
     let cell = |at: usize, ty: Scalar| columns::cell(batch.column(at), row, ty.into()).map_err(|e| e.report());

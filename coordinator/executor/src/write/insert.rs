@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use binder::bound::BoundInsert;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
@@ -12,7 +13,6 @@ use futures::StreamExt;
 use schema::target_table::TargetTable;
 use schema::target_tree::TargetTree;
 use schema::write_set::{Refusal, WriteSet};
-use sql::bound::BoundInsert;
 use txn::transaction::{Committed, Transaction, WriteInFlight, commit_statement};
 
 use crate::constraints::foreign_keys;
@@ -73,7 +73,7 @@ pub(crate) struct Added {
 }
 
 impl Added {
-    /// What RETURNING is given beside the row ([`sql::bound::BoundReturning`]).
+    /// What RETURNING is given beside the row ([`binder::bound::BoundReturning`]).
     pub(crate) fn given(&self, targets: &TargetTree) -> Vec<Datum> {
         if targets.is_divided() { vec![Datum::Oid(self.table.0)] } else { Vec::new() }
     }

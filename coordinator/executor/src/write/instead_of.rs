@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use binder::bound::{BoundReturning, BoundStatement, ROW_IDENTITY};
 use catalog::objects::View;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::LogicalPlan;
-use sql::bound::{BoundReturning, BoundStatement, ROW_IDENTITY};
 
 use crate::prepared::Prepared;
 use crate::read::local_rows::Given;

@@ -1,6 +1,7 @@
-//! What MERGE does with the rows of its plan ([`BoundMerge`](sql::bound::BoundMerge)).
+//! What MERGE does with the rows of its plan ([`BoundMerge`](binder::bound::BoundMerge)).
 
 use arrow::array::RecordBatch;
+use binder::bound::{MergeAction, ROW_IDENTITY};
 use bytes::Bytes;
 use common::columns;
 use common::datum::Datum;
@@ -13,7 +14,6 @@ use query::memory::Spool;
 use rpc::worker_api::Precondition;
 use schema::target_tree::TargetTree;
 use schema::write_set::WriteSet;
-use sql::bound::{MergeAction, ROW_IDENTITY};
 
 use crate::read::local_rows::Given;
 use crate::session::SessionState;

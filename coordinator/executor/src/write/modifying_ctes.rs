@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use binder::bound::{BoundInsert, BoundMerge, BoundPart, BoundQuery, BoundReturning, BoundStatement, OnConflict, ViewCheck};
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
@@ -24,7 +25,6 @@ use rpc::worker_api::LockMode;
 use schema::isolation::concurrent_change;
 use schema::target_tree::TargetTree;
 use schema::write_set::{Refusal, WriteSet};
-use sql::bound::{BoundInsert, BoundMerge, BoundPart, BoundQuery, BoundReturning, BoundStatement, OnConflict, ViewCheck};
 use txn::transaction::{Committed, Transaction};
 
 use crate::prepared::Prepared;

@@ -7,6 +7,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use binder::bound::{ConflictAction, OnConflict};
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
@@ -22,7 +23,6 @@ use query::row_expression::RowExpression;
 use rpc::worker_api::{LockMode, LockWait, Precondition};
 use schema::target_table::TargetTable;
 use schema::write_set::{Refusal, WriteSet};
-use sql::bound::{ConflictAction, OnConflict};
 use txn::transaction::{Committed, Transaction};
 
 use crate::constraints::unique_keys::{UniqueKey, refuse_deferrable};

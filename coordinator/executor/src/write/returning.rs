@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use binder::bound::BoundReturning;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
@@ -11,7 +12,6 @@ use functions::sizes::row_bytes;
 use query::memory::batch_bytes;
 use query::row_expression::RowExpression;
 use schema::schema_view::SchemaView;
-use sql::bound::BoundReturning;
 
 use crate::read::local_rows::Given;
 use crate::result::Rows;

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
+use binder::bound::{BoundDelete, BoundReturning, BoundUpdate, ROW_IDENTITY, ViewCheck};
 use bytes::Bytes;
 use common::columns;
 use common::datum::Datum;
@@ -21,7 +22,6 @@ use schema::isolation::concurrent_change;
 use schema::target_table::TargetTable;
 use schema::target_tree::{Member, TargetTree};
 use schema::write_set::{Refusal, WriteSet};
-use sql::bound::{BoundDelete, BoundReturning, BoundUpdate, ROW_IDENTITY, ViewCheck};
 use txn::transaction::{Committed, Transaction};
 
 use crate::prepared::Prepared;

@@ -4,8 +4,8 @@ use catalog::objects::Table;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use schema::built_in::{definitions, functions, lookup, objects};
-use types::object_names::ObjectNames;
-use types::quoting::quote_ident;
+use types::system::object_names::ObjectNames;
+use types::text::quoting::quote_ident;
 
 use crate::context::SystemContext;
 use crate::{definition_text, roles};

@@ -1,6 +1,6 @@
 //! `pg_identify_object` and `pg_get_object_address`: an object's names by its numbers, and back.
 
-use catalog::routines::{RoutineKind, RoutineType};
+use catalog::objects::routines::{RoutineKind, RoutineType};
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
@@ -8,8 +8,8 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use schema::built_in::{self, definitions, lookup, objects, pg_type};
 use schema::names;
-use types::object_names::ObjectNames;
-use types::quoting::quote_ident;
+use types::system::object_names::ObjectNames;
+use types::text::quoting::quote_ident;
 
 use super::Arguments;
 use crate::context::SystemContext;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use catalog::privileges::{Acl, AclItem, Members, ObjectClass, PUBLIC, Privileges};
+use catalog::objects::privileges::{Acl, AclItem, Members, ObjectClass, PUBLIC, Privileges};
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
@@ -242,7 +242,7 @@ pub(super) fn explode(system: &SystemContext, items: &Datum) -> Result<Datum, Re
         let (grantee, grantor) = (named_role(system, grantee)?, named_role(system, grantor)?);
         let mut letters = letters.chars().peekable();
         while let Some(letter) = letters.next() {
-            let privilege = catalog::privileges::PRIVILEGES.iter().find(|known| known.1 == letter).ok_or_else(wrong)?;
+            let privilege = catalog::objects::privileges::PRIVILEGES.iter().find(|known| known.1 == letter).ok_or_else(wrong)?;
             let is_grantable = letters.next_if_eq(&'*').is_some();
             parts.extend([Datum::Oid(grantor.0), Datum::Oid(grantee.0), Datum::Text(privilege.2.to_owned()), Datum::Bool(is_grantable)]);
         }

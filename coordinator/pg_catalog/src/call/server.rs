@@ -7,7 +7,7 @@ use common::sqlstate::SqlState;
 use schema::session_roles::SessionRoles;
 use schema::settings::Settings;
 use schema::settings::scope::SetByFunction;
-use types::object_names::ObjectNames;
+use types::system::object_names::ObjectNames;
 
 use super::Arguments;
 use crate::context::SystemContext;
@@ -34,7 +34,7 @@ pub(super) fn address(system: &SystemContext, name: &str) -> Option<Datum> {
     let end: std::net::SocketAddr = if name.contains("client") { &session.client_address } else { &session.server_address }.parse().ok()?;
     match name.ends_with("port") {
         true => Some(Datum::Int4(end.port().into())),
-        false => types::text_input::parse(&end.ip().to_string(), common::types::Scalar::Inet.into(), &system.settings.format).ok(),
+        false => types::value::text_input::parse(&end.ip().to_string(), common::types::Scalar::Inet.into(), &system.settings.format).ok(),
     }
 }
 
@@ -125,7 +125,7 @@ pub(super) fn keywords() -> Datum {
         let text = |text: &str| Datum::Text(text.to_owned());
         [text(word), text(class), Datum::Bool(is_label), text(described), text(labelled)]
     };
-    Datum::Array(types::keywords::keywords().flat_map(row).collect())
+    Datum::Array(types::text::keywords::keywords().flat_map(row).collect())
 }
 
 /// `pg_get_catalog_foreign_keys`, of the catalogs that are here: the rows' values, one behind the other.

@@ -6,7 +6,7 @@
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
-use types::transaction_ids::long_from_bytes;
+use types::system::transaction_ids::long_from_bytes;
 
 use crate::context::SystemContext;
 

@@ -8,7 +8,7 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::resolve::{function_exists, is_aggregate, is_window, operator_exists};
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::built_in::pg_type;
 use crate::names;

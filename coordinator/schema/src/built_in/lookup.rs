@@ -3,7 +3,7 @@
 use catalog::state::CatalogState;
 use common::composites::row_type_oids;
 use common::ids::Oid;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use super::{definitions, objects, pg_type};
 use crate::built_in::functions;

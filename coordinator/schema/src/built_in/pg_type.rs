@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use catalog::routines::RoutineType;
+use catalog::objects::routines::RoutineType;
 use common::ids::Oid;
 
 /// PostgreSQL's row of a type; the numbers of functions are their oids.

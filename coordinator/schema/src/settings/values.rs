@@ -2,9 +2,9 @@
 
 use common::error::Report;
 use common::sqlstate::SqlState;
-use types::encodings::Charset;
 use types::format_settings::FormatSettings;
 use types::settings_text;
+use types::text::encodings::Charset;
 
 use super::parse_freshness;
 use super::registry::{Definition, Kind};

@@ -10,7 +10,7 @@ use common::ids::RelationId;
 use common::types::{Scalar, SqlType};
 use partition::hash::buckets_for;
 use types::format_settings::FormatSettings;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use super::colocation::ColocationGroups;
 use crate::storage_parameters::{
@@ -25,7 +25,10 @@ pub fn of_table(state: &CatalogState, groups: &ColocationGroups, table: &Table) 
     let group = groups.name(table.oid);
     let mut derived = if table.is_divided() {
         // It has no rows, and pg_dump writes its PARTITION BY.
-        let has_list = table.partition_key.as_ref().is_some_and(|key| key.strategy == catalog::partitions::PartitionStrategy::List);
+        let has_list = table
+            .partition_key
+            .as_ref()
+            .is_some_and(|key| key.strategy == catalog::objects::declarative_partitions::PartitionStrategy::List);
         let given = |name: &'static str| Some((name, value(&table.options, name).filter(|_| has_list)?.to_owned()));
         [PARTITIONS, BUCKETS, POLICY].into_iter().filter_map(given).collect()
     } else if is_temporary(state, table) && !has_any(&table.options, &OF_TABLES) && table.partition_key.is_none() {
@@ -200,7 +203,7 @@ fn literal(value: &Datum, ty: SqlType) -> String {
     if value.is_null() {
         return "NULL".to_owned();
     }
-    let text = types::text_output::to_text(value, ty, &FormatSettings::default());
+    let text = types::value::text_output::to_text(value, ty, &FormatSettings::default());
     let is_integer = matches!(ty.scalar, Scalar::Int2 | Scalar::Int4 | Scalar::Int8) && text.bytes().all(|byte| byte.is_ascii_digit());
     if is_integer { text } else { format!("'{}'", text.replace('\'', "''")) }
 }

@@ -8,11 +8,12 @@ use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use types::error::ValueError;
-use types::{array, json};
+use types::json;
+use types::value::array;
+use types::value::order::compare;
 
 use crate::definition::{Args, Definition, fail, row, text};
 use crate::set_returning::series;
-use types::order::compare;
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = Vec::new();
@@ -247,16 +248,18 @@ fn extreme(args: &Args<'_>, larger: bool) -> Result<Datum, ValueError> {
 fn to_json(args: &Args<'_>, line_feeds: bool) -> Result<Datum, ValueError> {
     let format = &args.settings().format;
     if !line_feeds {
-        return text(json::from_datum(args.value(0), args.ty(0), format));
+        return text(types::value::to_json::from_datum(args.value(0), args.ty(0), format));
     }
     let array = args.array(0)?;
     // Only the outer dimension is broken into lines.
     let rows = match array.dimensions() {
         [] => Vec::new(),
-        [_] => array.iter().map(|element| json::from_datum(element, args.ty(0).element(), format)).collect(),
+        [_] => array.iter().map(|element| types::value::to_json::from_datum(element, args.ty(0).element(), format)).collect(),
         [outer, inner @ ..] => {
             let rows = array.chunks(array.len() / (outer.length as usize).max(1));
-            let row = |row: &[Datum]| Ok(json::from_datum(&Datum::Array(array::build(inner.to_vec(), row.to_vec())?), args.ty(0), format));
+            let row = |row: &[Datum]| {
+                Ok(types::value::to_json::from_datum(&Datum::Array(array::build(inner.to_vec(), row.to_vec())?), args.ty(0), format))
+            };
             rows.map(row).collect::<Result<_, ValueError>>()?
         }
     };

@@ -5,8 +5,8 @@ use common::ranges::RangeKind;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use types::error::ValueError;
-use types::multirange::{self, Multirange};
-use types::range;
+use types::value::multirange::{self, Multirange};
+use types::value::range;
 
 use super::ranges::kind_of;
 use crate::definition::{Args, Definition, RowFn, fail, row};

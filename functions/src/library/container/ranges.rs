@@ -5,7 +5,7 @@ use common::ranges::RangeKind;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use types::error::ValueError;
-use types::range::{self, Bound, Range};
+use types::value::range::{self, Bound, Range};
 
 use crate::context::CastContext;
 use crate::definition::{Args, Build, Definition, RowFn, build, fail, row};

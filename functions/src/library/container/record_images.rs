@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use types::error::ValueError;
-use types::record_text;
+use types::value::record_text;
 
 use crate::definition::{Args, Definition, RowFn, fail, row};
 use crate::typed_expr::type_word;

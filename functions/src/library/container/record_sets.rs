@@ -17,7 +17,8 @@ use datafusion::error::{DataFusionError, Result as DataFusionResult};
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
 use types::error::ValueError;
 use types::format_settings::FormatSettings;
-use types::{json, json_record};
+use types::json;
+use types::value::from_json;
 
 use crate::context::catalog_of;
 use crate::definition::{Call, Definition, columns_typed, fail};
@@ -208,7 +209,7 @@ fn records(
     let is_set = function.ends_with("set");
     let Some(document) = document else { return Ok(if is_set { Vec::new() } else { vec![nothing] }) };
     if !is_set {
-        return match json_record::record_of(document, columns, format)? {
+        return match from_json::record_of(document, columns, format)? {
             Some(record) => Ok(vec![record]),
             None if json::type_of(document) == "array" => wrong("cannot call populate_composite on an array".to_owned()),
             None => wrong("cannot call populate_composite on a scalar".to_owned()),
@@ -223,7 +224,7 @@ fn records(
     };
     let mut out = Vec::with_capacity(elements.len());
     for element in elements {
-        match json_record::record_of(element, columns, format)? {
+        match from_json::record_of(element, columns, format)? {
             Some(record) => out.push(record),
             None => return wrong(format!("argument of {function} must be an array of objects")),
         }

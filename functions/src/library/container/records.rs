@@ -9,7 +9,8 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::Expr;
 use types::error::ValueError;
-use types::{json, json_record, record_text};
+use types::json;
+use types::value::{from_json, record_text};
 
 use crate::collation::Derivation;
 use crate::definition::{Args, Definition, fail, row};
@@ -234,7 +235,7 @@ fn populate(args: &Args<'_>) -> Result<Datum, ValueError> {
         return Ok(args.value(0).clone());
     }
     let base = if args.is_null(0) { None } else { Some(args.bytes(0)?) };
-    json_record::populate(base, args.text(1)?, definition, &args.settings().format)
+    from_json::populate(base, args.text(1)?, definition, &args.settings().format)
 }
 
 fn populate_set(args: &Args<'_>) -> Result<Datum, ValueError> {
@@ -259,7 +260,7 @@ fn populate_set(args: &Args<'_>) -> Result<Datum, ValueError> {
         if json::type_of(element) != "object" {
             return fail(SqlState::INVALID_PARAMETER_VALUE, format!("argument of {function} must be an array of objects"));
         }
-        rows.push(json_record::populate(base, element, definition, &args.settings().format)?);
+        rows.push(from_json::populate(base, element, definition, &args.settings().format)?);
     }
     Ok(Datum::Array(rows.into()))
 }

@@ -2,9 +2,9 @@
 
 use common::datum::Datum;
 use datafusion::logical_expr::Volatility;
+use types::datetime::interval::{self, MakeInterval};
+use types::datetime::{self, overlap};
 use types::error::ValueError;
-use types::interval::{self, MakeInterval};
-use types::{datetime, overlap};
 
 use crate::definition::{Args, Definition, row};
 

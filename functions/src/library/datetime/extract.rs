@@ -16,10 +16,9 @@ use datafusion::arrow::datatypes::{
 };
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
-use types::datetime::{self, FieldReader, Truncation, ZoneName};
+use types::datetime::{self, FieldReader, Truncation, ZoneName, zone};
 use types::error::ValueError;
 use types::format_settings::TimeZone;
-use types::zone;
 
 use crate::definition::{Args, ArrowTypeFn, Build, Call, Definition, build, columns, columns_typed, row};
 use crate::error::{FunctionError, Result, internal};

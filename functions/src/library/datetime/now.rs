@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use common::clock::{Clock, SystemClock};
 use common::datum::Datum;
-use types::{calendar, datetime, zone};
+use types::datetime::{self, calendar, zone};
 
 use crate::definition::{Args, Definition, row, text, wait};
 

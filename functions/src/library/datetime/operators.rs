@@ -12,8 +12,8 @@ use datafusion::arrow::datatypes::{
 };
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
+use types::datetime::{self, interval};
 use types::error::ValueError;
-use types::{datetime, interval};
 
 use crate::definition::{Args, Build, Call, Definition, build, columns, row};
 use crate::error::{FunctionError, Result, internal};

@@ -2,9 +2,9 @@
 
 use common::datum::Datum;
 use common::sqlstate::SqlState;
+use types::datetime::timetz::TimeTz;
+use types::datetime::{self, overlap};
 use types::error::ValueError;
-use types::timetz::TimeTz;
-use types::{datetime, overlap};
 
 use crate::definition::{Args, Definition, fail, row};
 

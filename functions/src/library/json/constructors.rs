@@ -43,12 +43,12 @@ pub(crate) fn on_a_line(document: TypedExpr) -> TypedExpr {
 
 fn row_to_json(args: &Args<'_>) -> Result<Datum, ValueError> {
     let separator = if args.bool(1)? { ",\n " } else { "," };
-    text(json::of_row(args.bytes(0)?, args.ty(0), separator, &args.settings().format))
+    text(types::value::to_json::of_row(args.bytes(0)?, args.ty(0), separator, &args.settings().format))
 }
 
 /// An argument as a `json`.
 fn document(args: &Args<'_>, index: usize) -> String {
-    json::from_datum(args.value(index), args.ty(index), &args.settings().format)
+    types::value::to_json::from_datum(args.value(index), args.ty(index), &args.settings().format)
 }
 
 /// A text in JSON as a value of the result's type.

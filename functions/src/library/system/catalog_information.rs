@@ -80,7 +80,7 @@ use common::sqlstate::SqlState;
 use common::types::Scalar;
 use datafusion::logical_expr::Expr;
 use types::error::ValueError;
-use types::text_input::type_by_name;
+use types::system::object_names::type_by_name;
 
 use crate::definition::{Args, Definition, fail, from_report, row};
 use crate::effects::REQUIRED_ROW;

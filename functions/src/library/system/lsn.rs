@@ -2,7 +2,7 @@
 
 use common::datum::Datum;
 use types::error::ValueError;
-use types::log_position::{distance, from_bytes, moved};
+use types::system::lsn::{distance, from_bytes, moved};
 
 use crate::definition::{Args, Definition, row};
 

@@ -7,7 +7,9 @@ use common::types::{Scalar, SqlType};
 use common::version::SERVER_VERSION;
 use datafusion::logical_expr::Expr;
 use types::error::ValueError;
-use types::{character_sets, size_text, value_size};
+use types::numeric::size_text;
+use types::text::character_sets;
+use types::value::stored_size;
 
 use super::catalog_information::ask_catalog;
 use crate::definition::{Args, Build, Definition, build, from_report, row, text};
@@ -37,7 +39,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("pg_encoding_max_length(int4) int4", |a| Ok(character_sets::max_length(a.int4(0)?).map_or(Datum::Null, Datum::Int4))),
         build("pg_column_size(any) int4", column_size),
         row(VALUE_SIZE, |a| {
-            let size = value_size::size(a.value(0), a.ty(0), a.bool(1)?).and_then(|size| i32::try_from(size).ok());
+            let size = stored_size::size(a.value(0), a.ty(0), a.bool(1)?).and_then(|size| i32::try_from(size).ok());
             Ok(size.map_or(Datum::Null, Datum::Int4))
         })
         .hidden(),

@@ -6,7 +6,7 @@ use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use types::error::ValueError;
-use types::transaction_ids::{Snapshot, long_from_bytes};
+use types::system::transaction_ids::{Snapshot, long_from_bytes};
 
 use super::catalog_information::ask_catalog;
 use crate::definition::{Args, Definition, ask, fail, row};

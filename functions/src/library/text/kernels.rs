@@ -8,7 +8,7 @@ use datafusion::common::ScalarValue;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
 use types::error::ValueError;
-use types::strings;
+use types::text::strings;
 
 use crate::definition::{Call, Definition, columns};
 use crate::error::{Result, internal, raise};

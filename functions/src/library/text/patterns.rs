@@ -10,9 +10,9 @@ use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::expr::Like;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
 use types::error::ValueError;
-use types::letters::Letters;
-use types::like;
 use types::regexp::{Flags, Regexp};
+use types::text::letters::Letters;
+use types::text::like;
 
 use super::kernels::{self, on_arrays, texts};
 use crate::collation::in_language;

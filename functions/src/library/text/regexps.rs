@@ -5,9 +5,8 @@ use std::sync::Arc;
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use types::error::ValueError;
-use types::like::similar_to_regexp;
-use types::regexp::{Flags, Match, Regexp};
-use types::regexp_functions as regexps;
+use types::regexp::{Flags, Match, Regexp, functions as regexps};
+use types::text::like::similar_to_regexp;
 
 use super::strings::list;
 use crate::definition::{Args, Definition, row, text};

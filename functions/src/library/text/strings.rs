@@ -8,9 +8,9 @@ use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::expr::BinaryExpr;
 use datafusion::logical_expr::{Expr, Operator};
 use types::error::ValueError;
-use types::format_string::{self, FormatArguments};
-use types::text_output::to_text;
-use types::{ascii_fold, bytes, encodings, quoting, strings};
+use types::format::printf::{self, FormatArguments};
+use types::text::{ascii_fold, bytes, encodings, quoting, strings};
+use types::value::text_output::to_text;
 use unicode_normalization::UnicodeNormalization;
 
 use crate::context::CastContext;
@@ -213,7 +213,7 @@ impl FormatArguments for &Args<'_> {
             Datum::Int4(width) => Ok(Some(*width)),
             _ => {
                 let text = self.text(index).unwrap_or_default();
-                match types::text_input::parse(&text, Scalar::Int4.into(), &self.settings().format)? {
+                match types::value::text_input::parse(&text, Scalar::Int4.into(), &self.settings().format)? {
                     Datum::Int4(width) => Ok(Some(width)),
                     _ => Ok(None),
                 }
@@ -223,7 +223,7 @@ impl FormatArguments for &Args<'_> {
 }
 
 fn formatted(args: &Args<'_>) -> Value {
-    if args.is_null(0) { Ok(Datum::Null) } else { text(format_string::format(args.text(0)?, &args)?) }
+    if args.is_null(0) { Ok(Datum::Null) } else { text(printf::format(args.text(0)?, &args)?) }
 }
 
 fn normalized(value: &str, form: &str) -> Result<String, ValueError> {

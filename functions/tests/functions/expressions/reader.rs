@@ -277,7 +277,7 @@ impl Reader<'_> {
             }
             self.expect(")");
         }
-        let mut ty = types::text_input::type_by_name(&name.to_lowercase()).unwrap_or_else(|| panic!("type {name}"));
+        let mut ty = types::system::object_names::type_by_name(&name.to_lowercase()).unwrap_or_else(|| panic!("type {name}"));
         ty.typmod = match (ty.scalar, modifiers.as_slice()) {
             (_, []) => ty.typmod,
             (Scalar::Numeric, [p]) => SqlType::numeric((*p).try_into().unwrap(), 0).typmod,
@@ -330,7 +330,7 @@ impl Reader<'_> {
                     resolve::call(self.cx, name, args, variadic)
                 }
                 // `date '…'`
-                name => match (types::text_input::type_by_name(name), self.peek().clone()) {
+                name => match (types::system::object_names::type_by_name(name), self.peek().clone()) {
                     (Some(ty), Token::Text(text)) => {
                         self.at += 1;
                         resolve::cast(self.cx, resolve::unknown_literal(text), ty, CastContext::Explicit)

@@ -13,7 +13,7 @@ use sqlparser::ast::{
 use syntax::dialect::VARIADIC;
 use syntax::ident::{ident_name, is_bare_function};
 use syntax::rewrite::{EXCLUSION, ROW_VALUE};
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use super::operators::{texts, unknown};
 use super::terms::unwritten;

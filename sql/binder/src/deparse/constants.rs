@@ -7,7 +7,7 @@ use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{Ident, ObjectName};
 use syntax::ident::name_parts;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use super::{Form, Writer, Written};
 use crate::error::Result;
@@ -51,7 +51,7 @@ impl Writer<'_, '_> {
     }
 
     pub(super) fn constant(&self, value: &Datum, ty: SqlType) -> Written {
-        let text = types::text_output::to_text(value, ty, &self.settings.format);
+        let text = types::value::text_output::to_text(value, ty, &self.settings.format);
         let is_bare = match (value, ty.typmod) {
             (Datum::Bool(_), _) => return Written::new(if text == "t" { "true" } else { "false" }, ty, Form::Plain),
             (Datum::Null, _) => return Written::new(format!("NULL::{}", self.type_name(ty)), ty, Form::Plain),

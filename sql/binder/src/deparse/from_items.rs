@@ -9,7 +9,7 @@ use sqlparser::ast::{
 use syntax::ident::{ident_name, is_only, name_parts};
 use syntax::rewrite::USING_ALIAS;
 use syntax::rewrite::from_items::ROWS_FROM;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use super::operators::unknown;
 use super::terms::QUERY_INDENT;

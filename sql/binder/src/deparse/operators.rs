@@ -2,10 +2,11 @@
 
 use common::types::{Scalar, SqlType};
 use functions::resolve;
-use functions::routines::{RoutineType, choose_operator, concrete};
+use functions::resolve::routines::{choose_operator, concrete};
+use functions::routines::RoutineType;
 use sqlparser::ast::{BinaryOperator, Expr as Tree, UnaryOperator};
 use syntax::operator::OperatorName;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use super::{Form, Level, Writer, Written};
 use crate::error::{BindError, Result};

@@ -8,7 +8,7 @@ use sqlparser::ast::{
 use syntax::ident::ident_name;
 use syntax::output_name;
 use syntax::rewrite::NO_COLUMN;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use super::calls::direction_words;
 use super::operators::unknown;

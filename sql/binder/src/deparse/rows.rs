@@ -3,7 +3,7 @@
 use common::types::{Scalar, SqlType};
 use sqlparser::ast::{Expr as Tree, Ident, ObjectName};
 use syntax::ident::name_parts;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use super::operators::{texts, unknown};
 use super::{Form, Level, Writer, Written};

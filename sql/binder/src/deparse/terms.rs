@@ -4,7 +4,7 @@ use common::types::{Scalar, SqlType};
 use functions::resolve;
 use sqlparser::ast::{AccessExpr, CaseWhen, CastKind, Expr as Tree, Ident, Query, Subscript, UnaryOperator, Value};
 use syntax::ident::{ident_name, is_bare_function};
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use super::operators::{symbol, texts};
 use super::{Around, BY_ITSELF, Form, Level, Naming, Writer, Written};

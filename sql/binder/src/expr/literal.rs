@@ -85,7 +85,7 @@ pub(crate) fn number(digits: &str, negative: bool) -> Result<TypedExpr> {
     if let Ok(value) = signed.parse::<i64>() {
         return Ok(resolve::literal(&Datum::Int8(value), Scalar::Int8.into()));
     }
-    match types::text_input::parse_numeric(&signed) {
+    match types::numeric::input::parse_numeric(&signed) {
         Ok(value) => Ok(resolve::literal(&Datum::Numeric(value), Scalar::Numeric.into())),
         Err(error) if Numeric::from_str(&signed).is_ok() => Err(FunctionError::Value(error).into()),
         Err(_) => Err(BindError::new(SqlState::SYNTAX_ERROR, format!("trailing junk after numeric literal at or near \"{digits}\""))),
@@ -94,7 +94,7 @@ pub(crate) fn number(digits: &str, negative: bool) -> Result<TypedExpr> {
 
 /// `B'101'`, `X'1F'`.
 fn bit_string(text: &str) -> Result<TypedExpr> {
-    let bits = types::bits::parse(text).map_err(FunctionError::Value)?;
+    let bits = types::text::bits::parse(text).map_err(FunctionError::Value)?;
     Ok(resolve::literal(&Datum::Text(bits), Scalar::Bit.into()))
 }
 

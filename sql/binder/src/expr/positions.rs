@@ -225,7 +225,7 @@ fn negated_word(negated: bool, word: &str) -> String {
 fn constant_in(tree: &Tree, message: &str) -> Option<Location> {
     let mut first = None;
     let named = visit_expressions(tree, |part| match part {
-        Tree::Value(value) if matches!(&value.value, Value::Number(digits, _) if types::text_input::parse_numeric(digits).is_err()) => {
+        Tree::Value(value) if matches!(&value.value, Value::Number(digits, _) if types::numeric::input::parse_numeric(digits).is_err()) => {
             ControlFlow::Break(value.span.start)
         }
         Tree::Value(value) | Tree::TypedString(TypedString { value, .. }) => match super::literal::string(&value.value) {

@@ -8,7 +8,8 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::error::FunctionError;
 use functions::resolve;
-use functions::routines::{Chosen, Routine, RoutineType, call_aggregate, choose};
+use functions::resolve::routines::{Chosen, call_aggregate, choose};
+use functions::routines::{Routine, RoutineType};
 use functions::typed_expr::TypedExpr;
 use sqlparser::ast::{
     CastKind, DuplicateTreatment, Expr as Tree, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList,

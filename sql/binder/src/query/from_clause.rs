@@ -362,9 +362,9 @@ fn system_row_type(info: &RelationInfo) -> RowType {
         Some(column) => Attribute { name: column.name.clone(), ty: column.ty, domain: None, dropped: false, collation: column.collation },
         None => Attribute { name: String::new(), ty: Scalar::Int4.into(), domain: None, dropped: true, collation: None },
     };
-    let display_name = types::quoting::quote_ident(&info.name);
+    let display_name = types::text::quoting::quote_ident(&info.name);
     let in_path = matches!(info.schema.as_str(), "public" | "pg_catalog");
-    let display_name = if in_path { display_name } else { format!("{}.{display_name}", types::quoting::quote_ident(&info.schema)) };
+    let display_name = if in_path { display_name } else { format!("{}.{display_name}", types::text::quoting::quote_ident(&info.schema)) };
     let attributes = (1..=last).map(attribute).collect();
     RowType::intern(RowDefinition { oid, array_oid, name: info.name.clone(), display_name, attributes })
 }

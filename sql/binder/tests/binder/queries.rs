@@ -74,7 +74,7 @@ async fn run(text: &str) -> Vec<String> {
         for row in 0..batch.num_rows() {
             let cells = query.columns.iter().zip(batch.columns()).map(|(column, array)| {
                 let value = cell(array, row, column.ty).unwrap();
-                if value.is_null() { "NULL".to_owned() } else { types::text_output::to_text(&value, column.ty, &settings.format) }
+                if value.is_null() { "NULL".to_owned() } else { types::value::text_output::to_text(&value, column.ty, &settings.format) }
             });
             rows.extend(cells.collect::<Vec<_>>().join(" | ").split('\n').map(str::to_owned));
         }

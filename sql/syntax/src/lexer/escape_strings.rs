@@ -204,7 +204,7 @@ fn value(text: &str, literal: Literal) -> Result<String, Report> {
         }
         at = put_next(text, at, &mut out);
     }
-    types::encodings::checked_utf8(&out).map_err(Report::from)
+    types::text::encodings::checked_utf8(&out).map_err(Report::from)
 }
 
 /// `\uXXXX` or `\UXXXXXXXX` with where it ends; `None` for anything else.

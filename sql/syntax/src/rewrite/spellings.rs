@@ -19,7 +19,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>) -> Result<(), Report> {
         }
         if let Token::Word(word) = &tokens[at].token
             && word.value.get(..3).is_some_and(|begins| begins.eq_ignore_ascii_case("xml"))
-            && types::keywords::class_of(&word.value).0 == "C"
+            && types::text::keywords::class_of(&word.value).0 == "C"
             && Words::from(tokens, at).token(1) == Some(&Token::LParen)
         {
             return Err(Report::unsupported("XML"));

@@ -243,7 +243,7 @@ pub(crate) fn role_name(parser: &mut Parser<'_>) -> Parsed<RoleName> {
 
 /// Keywords that name no role unless they are quoted.
 fn is_reserved(word: &str) -> bool {
-    types::keywords::class_of(word).0 == "R"
+    types::text::keywords::class_of(word).0 == "R"
 }
 
 /// Refuses CREATE SCHEMA … AUTHORIZATION with a keyword that names no role.

@@ -129,7 +129,7 @@ impl Grammar {
                 break;
             }
         }
-        let words = types::keywords::keywords().chain([("", "U", true)]).map(|(word, class, is_bare)| {
+        let words = types::text::keywords::keywords().chain([("", "U", true)]).map(|(word, class, is_bare)| {
             let (word, is_name) = (word.to_ascii_uppercase(), matches!(class, "U" | "C"));
             let kinds = [
                 (word.is_empty(), "<identifier>"),

@@ -26,7 +26,7 @@ impl Visitor for Reserved {
 
     // Some of them are functions, which may stand in FROM.
     fn pre_visit_relation(&mut self, name: &ObjectName) -> ControlFlow<Ident> {
-        let is_function = |name: &Ident| types::keywords::class_of(&name.value).0 == "T" || is_bare_function(&ident_name(name));
+        let is_function = |name: &Ident| types::text::keywords::class_of(&name.value).0 == "T" || is_bare_function(&ident_name(name));
         first_reserved(first_part(name).filter(|first| name.0.len() == 1 && !is_function(first)))
     }
 

@@ -101,7 +101,7 @@ fn default_of(session: &SessionState, target: &TargetTable, place: usize) -> Res
     let column = &target.table.columns[place];
     let Some(text) = &column.default else { return Ok(None) };
     let settings = session.expression_settings();
-    let bound = sql::bind_expression(text, &[], column.ty, &settings.for_definition()).map_err(|e| e.report())?;
+    let bound = binder::bind_expression(text, &[], column.ty, &settings.for_definition()).map_err(|e| e.report())?;
     let lookup = session.catalog_lookup(&session.view());
     RowExpression::compile_here(&bound.expr, &[], &[], column.ty, &settings, lookup).map(Some)
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::UInt64Type;
+use binder::bound::{BoundStatement, ROW_IDENTITY};
 use bytes::Bytes;
 use catalog::objects::ReferentialAction;
 use common::columns;
@@ -19,8 +20,7 @@ use rpc::worker_api::{LockMode, ReadAt};
 use schema::foreign_keys::{CompiledKey, Conversion, as_integer};
 use schema::isolation::concurrent_change;
 use schema::target_table::TargetTable;
-use sql::bound::{BoundStatement, ROW_IDENTITY};
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use super::ATTEMPTS_MAX;
 use super::parents::{self, Wanted};
@@ -125,7 +125,7 @@ pub(super) async fn find(session: &mut SessionState, key: &CompiledKey, gone: &[
         let Some((text, parameters)) = search(&target, key, chunk)? else { continue };
         let declared: Vec<_> = parameters.iter().map(|(ty, _)| Some(*ty)).collect();
         let values: Vec<Datum> = parameters.into_iter().map(|(_, value)| value).collect();
-        let parsed = sql::parse::parse_statements(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
+        let parsed = syntax::parse::parse_statements(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
         // Whoever changes a row need not be allowed to read those that reference it.
         let prepared = definer::prepare_as_server(session, &parsed, declared)?;
         let BoundStatement::Delete(delete) = &prepared.bound.statement else {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use catalog::objects::{Column, ForeignKey, ReferentialAction, Table, UniqueConstraint};
 use common::datum::Datum;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use super::relations::{is_changed, is_open_column, is_own};
 use crate::definition_text;

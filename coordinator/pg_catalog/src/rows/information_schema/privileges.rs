@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use catalog::privileges::{Acl, Members, ObjectClass, PUBLIC, Privileges};
+use catalog::objects::privileges::{Acl, Members, ObjectClass, PUBLIC, Privileges};
 use common::datum::Datum;
 use common::ids::Oid;
 use schema::built_in::objects::{self, Listed};

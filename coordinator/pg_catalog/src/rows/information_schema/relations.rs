@@ -1,16 +1,15 @@
 //! Schemas, relations, character sets and collations, and which objects the current role may see.
 
-use catalog::objects::ViewUse;
-use catalog::privileges::{Members, ObjectClass, Privileges};
-use catalog::roles::Rights;
-use catalog::temporary::SchemaOwner;
+use binder::schema::CheckOption;
+use catalog::objects::privileges::{Members, ObjectClass, Privileges};
+use catalog::objects::roles::ObjectPrivileges;
+use catalog::objects::{SchemaOwner, ViewUse};
 use common::collations::CollationDefinition;
 use common::ids::Oid;
 use schema::built_in::definitions;
 use schema::built_in::objects::{self, Listed};
 use schema::privileges::{allowed, allowed_for_column};
 use schema::schema_view;
-use sql::schema::CheckOption;
 
 use crate::roles::owner_name;
 use crate::rows::pg_catalog::types;
@@ -64,7 +63,7 @@ pub(crate) fn is_open_column(reading: &Reading<'_>, relation: Oid, attnum: i16) 
 /// Whether the user owns a relation, or may do any of this with it or with one of its columns.
 fn is_open(reading: &Reading<'_>, relation: Oid, any_of: Privileges, with_columns: Privileges) -> bool {
     let role = reading.system.settings.role;
-    let by_column = |rights: &std::sync::Arc<Rights>| {
+    let by_column = |rights: &std::sync::Arc<ObjectPrivileges>| {
         let mut columns = rights.columns.values();
         columns.any(|acl| !acl.allowed(role, with_columns, &**reading.catalog).is_empty())
     };

@@ -1,7 +1,7 @@
 //! Sequences.
 
 use catalog::objects::Sequence;
-use catalog::privileges::ObjectClass;
+use catalog::objects::privileges::ObjectClass;
 use common::datum::Datum;
 use common::types::Scalar;
 

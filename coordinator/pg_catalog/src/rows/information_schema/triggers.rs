@@ -1,6 +1,6 @@
 //! Triggers.
 
-use catalog::triggers::Trigger;
+use catalog::objects::triggers::Trigger;
 use common::datum::Datum;
 
 use crate::definition_text;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use catalog::privileges::{ObjectClass, Privileges};
-use catalog::routines::{ArgumentMode, Routine, RoutineKind, RoutineType, Volatility};
+use catalog::objects::privileges::{ObjectClass, Privileges};
+use catalog::objects::routines::{ArgumentMode, Routine, RoutineKind, RoutineType, Volatility};
 use common::datum::Datum;
 use common::ids::Oid;
 use common::types::SqlType;

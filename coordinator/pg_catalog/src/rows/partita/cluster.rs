@@ -10,7 +10,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use partition::hash::HASH_PREFIX_LEN;
 use types::format_settings::FormatSettings;
-use types::text_output;
+use types::value::text_output;
 
 use crate::rows::{NULL, Reading, Row, big, oid, text};
 use crate::sizes::{self, Sizes};

@@ -1,7 +1,7 @@
 //! Settings, and the sessions of all coordinators.
 
-use catalog::privileges::Members;
-use catalog::roles::READ_ALL_STATS;
+use catalog::objects::privileges::Members;
+use catalog::objects::roles::READ_ALL_STATS;
 use common::datum::Datum;
 use common::ids::{Oid, WorkerId};
 use common::interval::Interval;
@@ -201,7 +201,7 @@ fn redact(mut row: Row) -> Row {
 pub(crate) fn pg_timezone_abbrevs(reading: &Reading<'_>) -> Vec<Row> {
     let now = reading.system.settings.statement_micros;
     let row = |(name, offset, is_dst): (&str, i32, bool)| vec![text(name), zone_offset(offset), Datum::Bool(is_dst)];
-    types::zone::abbreviations(now).map(row).collect()
+    types::datetime::zone::abbreviations(now).map(row).collect()
 }
 
 fn zone_offset(seconds: i32) -> Datum {
@@ -211,9 +211,9 @@ fn zone_offset(seconds: i32) -> Datum {
 pub(crate) fn pg_timezone_names(reading: &Reading<'_>) -> Vec<Row> {
     let now = reading.system.settings.statement_micros;
     let row = |name: &str| {
-        let zone = types::zone::named(name)?;
-        let moment = types::zone::moment(TimeZone::Named(zone), now);
+        let zone = types::datetime::zone::named(name)?;
+        let moment = types::datetime::zone::moment(TimeZone::Named(zone), now);
         Some(vec![text(name), text(moment.abbreviation.clone()), zone_offset(moment.offset), Datum::Bool(moment.is_dst)])
     };
-    types::zone::names().filter_map(row).collect()
+    types::datetime::zone::names().filter_map(row).collect()
 }

@@ -193,11 +193,8 @@ fn constraint_row(
 
 /// The columns that a check names, found by its words: the text is the only form that is kept.
 pub(crate) fn columns_of(table: &Table, check: &Check) -> Vec<i16> {
-    let tokens = sqlparser::tokenizer::Tokenizer::new(&sqlparser::dialect::PostgreSqlDialect {}, &check.expression).tokenize();
     let mut columns = Vec::new();
-    for token in tokens.unwrap_or_default() {
-        let sqlparser::tokenizer::Token::Word(word) = token else { continue };
-        let name = if word.quote_style.is_some() { word.value } else { word.value.to_ascii_lowercase() };
+    for name in syntax::outline::Outline::new(&check.expression).names() {
         if let Some(column) = table.column_named(&name)
             && !columns.contains(&column.attnum)
         {

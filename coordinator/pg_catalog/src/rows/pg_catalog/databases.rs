@@ -1,13 +1,13 @@
 //! Databases, what ALTER DATABASE … SET keeps for them, the comments on them, and who is connected to each.
 
-use catalog::databases::{Database, TEMPLATE0, TEMPLATE1};
-use catalog::privileges::ObjectClass;
+use catalog::objects::databases::{Database, TEMPLATE0, TEMPLATE1};
+use catalog::objects::privileges::ObjectClass;
 use common::datum::Datum;
 use common::ids::Oid;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use schema::built_in::definitions;
-use types::character_sets::UTF8;
+use types::text::character_sets::UTF8;
 
 use super::roles::PG_DEFAULT;
 use crate::roles::said_acl;

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use binder::deparse::Deparser;
+use binder::pinning::used;
+use catalog::objects::operators::CastMethod;
 use catalog::objects::{Generated, IndexScope, Table, ViewQuery};
-use catalog::operators::CastMethod;
 use common::composites::row_type_oids;
 use common::datum::Datum;
 use common::ids::{FIRST_USER_OID, Oid};
@@ -12,8 +14,6 @@ use schema::built_in::pg_type::type_oid;
 use schema::built_in::{definitions, objects};
 use schema::schema_view;
 use schema::storage_parameters::shown;
-use sql::bind::deparse::Deparser;
-use sql::pinning::used;
 
 use super::{constraints, types};
 use crate::definition_text::TriggerOwner;

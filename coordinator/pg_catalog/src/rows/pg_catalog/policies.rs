@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use catalog::objects::ViewQuery;
-use catalog::policies::Policy;
-use catalog::privileges::PUBLIC;
+use catalog::objects::policies::Policy;
+use catalog::objects::privileges::PUBLIC;
 use common::datum::Datum;
 use common::ids::Oid;
 use schema::built_in::objects;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::roles::role_name;
 use crate::rows::{NULL, Reading, Row, oid, text};

@@ -1,8 +1,8 @@
 //! Schemas, relations and their columns.
 
+use catalog::objects::declarative_partitions::{PartitionBound, PartitionStrategy};
+use catalog::objects::privileges::ObjectClass;
 use catalog::objects::{Column, Generated, Table};
-use catalog::partitions::{PartitionBound, PartitionStrategy};
-use catalog::privileges::ObjectClass;
 use common::composites::row_type_oids;
 use common::datum::Datum;
 use common::ids::Oid;

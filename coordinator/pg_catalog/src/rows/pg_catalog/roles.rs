@@ -1,6 +1,6 @@
 //! Roles and tablespaces.
 
-use catalog::roles::{LoginSettings, Role};
+use catalog::objects::roles::{LoginSettings, Role};
 use common::datum::Datum;
 use common::ids::Oid;
 

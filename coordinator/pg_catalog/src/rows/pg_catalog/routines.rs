@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use catalog::privileges::ObjectClass;
-use catalog::routines::{AggregateKind, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Step, Volatility};
+use catalog::objects::privileges::ObjectClass;
+use catalog::objects::routines::{AggregateKind, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Step, Volatility};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::Oid;

@@ -1,7 +1,7 @@
 //! Sequences.
 
 use catalog::objects::Sequence;
-use catalog::privileges::{ObjectClass, Privileges};
+use catalog::objects::privileges::{ObjectClass, Privileges};
 use common::datum::Datum;
 use common::ids::Oid;
 use futures::FutureExt;

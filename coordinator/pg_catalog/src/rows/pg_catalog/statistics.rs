@@ -1,12 +1,12 @@
 //! Extended statistics, and the row counts of tables.
 
-use catalog::statistics::Statistics;
+use catalog::objects::statistics::Statistics;
 use common::datum::Datum;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use schema::built_in::objects;
 use schema::names;
-use types::quoting::quote_ident;
+use types::text::quoting::quote_ident;
 
 use crate::context::SystemContext;
 use crate::rows::{NULL, Reading, Row, big, int2s, oid, text};

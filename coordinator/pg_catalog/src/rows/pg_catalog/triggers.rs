@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use catalog::triggers::Trigger;
+use catalog::objects::triggers::Trigger;
 use common::datum::Datum;
 
 use crate::definition_text::TriggerOwner;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use catalog::privileges::ObjectClass;
+use catalog::objects::privileges::ObjectClass;
 use common::collations::{CollationDefinition, built_in};
 use common::composites::{relation_of_row_type, row_type_oids};
 use common::datum::Datum;

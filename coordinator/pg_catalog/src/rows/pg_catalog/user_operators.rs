@@ -1,6 +1,6 @@
 //! Operators and casts that users made.
 
-use catalog::operators::{Cast, CastContext, CastMethod, Operator};
+use catalog::objects::operators::{Cast, CastContext, CastMethod, Operator};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::Oid;
