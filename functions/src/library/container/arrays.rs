@@ -8,7 +8,6 @@ use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use types::error::ValueError;
-use types::json;
 use types::value::array;
 use types::value::order::compare;
 

@@ -112,20 +112,19 @@ impl Binder<'_> {
         };
         let own = own.filter(|name| !self.settings.routines.named(before, None, name).iter().any(takes));
         let shown = || format!("function {}", given.shown(&parts));
-        let (routine, places, spreads) =
-            match functions::resolve::routines::choose(&self.cx(), routines, own, &types, &names, given.variadic) {
-                Chosen::Routine { routine, places, spreads } => (routine, places, spreads),
-                Chosen::BuiltIn => return Ok(None),
-                Chosen::Nothing if own.is_some_and(resolve::function_exists) => return Ok(None),
-                Chosen::Nothing => {
-                    let hint = "No function matches the given name and argument types. You might need to add explicit type casts.";
-                    return Err(Report::new(SqlState::UNDEFINED_FUNCTION, format!("{} does not exist", shown())).with_hint(hint).into());
-                }
-                Chosen::Ambiguous => {
-                    let hint = "Could not choose a best candidate function. You might need to add explicit type casts.";
-                    return Err(Report::new(SqlState::AMBIGUOUS_FUNCTION, format!("{} is not unique", shown())).with_hint(hint).into());
-                }
-            };
+        let (routine, places, spreads) = match resolve::routines::choose(&self.cx(), routines, own, &types, &names, given.variadic) {
+            Chosen::Routine { routine, places, spreads } => (routine, places, spreads),
+            Chosen::BuiltIn => return Ok(None),
+            Chosen::Nothing if own.is_some_and(resolve::function_exists) => return Ok(None),
+            Chosen::Nothing => {
+                let hint = "No function matches the given name and argument types. You might need to add explicit type casts.";
+                return Err(Report::new(SqlState::UNDEFINED_FUNCTION, format!("{} does not exist", shown())).with_hint(hint).into());
+            }
+            Chosen::Ambiguous => {
+                let hint = "Could not choose a best candidate function. You might need to add explicit type casts.";
+                return Err(Report::new(SqlState::AMBIGUOUS_FUNCTION, format!("{} is not unique", shown())).with_hint(hint).into());
+            }
+        };
         self.accesses.borrow_mut().call(routine.oid);
         let mut taken: Vec<Vec<TypedExpr>> = vec![Vec::new(); routine.parameters.len()];
         for (value, place) in given.positional.iter().chain(given.named.iter().map(|(_, value)| value)).zip(places) {
@@ -161,7 +160,7 @@ impl Binder<'_> {
             self.calls_routines.set(true);
         }
         let row = record.filter(|_| routine.result == RoutineType::Value(Scalar::Record.into()));
-        let value = functions::resolve::routines::call(&self.cx(), &routine, args, row)?;
+        let value = resolve::routines::call(&self.cx(), &routine, args, row)?;
         Ok(Some(BoundRoutine { routine, value }))
     }
 
