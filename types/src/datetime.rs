@@ -4,19 +4,24 @@
 //! infinite; subtracting them is an error.
 //!
 //! - [`calendar`]: the Gregorian calendar and the ranges of the types.
-//! - [`input`], [`output`], [`interval_text`]: text forms. `tokens` is the lexer for all input.
+//! - [`input`], [`output`], [`interval_text`]: text forms. `lexer` and `tokens` serve all input; `phrases`, `draft` and `date_parts` are the
+//!   stages of [`input`].
 //! - `fields` (`extract`), `truncate` (`date_trunc`, `date_bin`, `age`), [`interval`], [`timetz`], [`overlap`], [`moment`].
 //! - [`zone`], [`local_time_type`], [`posix_zone`], `zone_abbreviations`: time zones.
 
 pub mod calendar;
+mod date_parts;
+mod draft;
 pub(crate) mod fields;
 pub mod input;
 pub mod interval;
 pub mod interval_text;
+mod lexer;
 pub mod local_time_type;
 pub mod moment;
 pub mod output;
 pub mod overlap;
+mod phrases;
 pub mod posix_zone;
 pub mod timetz;
 pub(crate) mod tokens;
@@ -298,7 +303,7 @@ pub fn timestamp_at_written_zone(timestamp: i64, zone: &str) -> Result<i64, Valu
     if !zone.starts_with(['+', '-']) {
         return timestamp_at_zone(timestamp, zone_name(zone)?);
     }
-    let offset = input::offset_seconds(zone).map_err(|error| match error {
+    let offset = tokens::offset_seconds(zone).map_err(|error| match error {
         FieldError::ZoneOverflow => refused(format!("numeric time zone \"{zone}\" out of range")),
         _ => refused(format!("time zone \"{zone}\" not recognized")),
     })?;

@@ -1,9 +1,11 @@
 //! SQL/JSON path expressions, the type `jsonpath`: what they are made of and how they print.
 //!
-//! A [`Path`] is read by [`Path::parse`] (`parser`) and applied to a document by the functions of `execute`. The printed form is
-//! PostgreSQL's: keys in quotes, blanks around operators, parentheses where priorities need them.
+//! A [`Path`] is read by [`Path::parse`] (`parser`) and applied to a document by the functions of `execute`, which run the `evaluator` over `items`.
+//! The printed form is PostgreSQL's: keys in quotes, spaces around operators, parentheses where precedence needs them.
 
+mod evaluator;
 mod execute;
+mod items;
 mod lexer;
 mod moments;
 mod object_ids;

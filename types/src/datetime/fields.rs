@@ -77,12 +77,12 @@ fn year_for_people(year: i64) -> i64 {
 }
 
 fn decade(year: i64) -> i64 {
-    if year >= 0 { year / 10 } else { -((8 - (year - 1)) / 10) }
+    year.div_euclid(10)
 }
 
 /// Centuries and millennia count from 1.
 fn count_from_one(year: i64, length: i64) -> i64 {
-    if year > 0 { (year + length - 1) / length } else { -((length - 1 - (year - 1)) / length) }
+    year_for_people((year - 1).div_euclid(length) + 1)
 }
 
 /// `extract(field from value)`; `None` is NULL: a field that an infinite value does not have.

@@ -79,54 +79,30 @@ fn scaled(a: Interval, scale: impl Fn(f64) -> f64) -> Result<Interval, ValueErro
 
 /// `justify_hours`: 24 hours are a day.
 pub fn justify_hours(a: Interval) -> Result<Interval, ValueError> {
-    let carried = i32::try_from(a.micros / DAY).map_err(|_| out_of_range())?;
-    let mut out = Interval { days: a.days.checked_add(carried).ok_or_else(out_of_range)?, micros: a.micros % DAY, ..a };
-    if out.days > 0 && out.micros < 0 {
-        out.micros += DAY;
-        out.days -= 1;
-    } else if out.days < 0 && out.micros > 0 {
-        out.micros -= DAY;
-        out.days += 1;
-    }
-    Ok(out)
+    let (days, micros) = carry(i128::from(a.days) * i128::from(DAY) + i128::from(a.micros), DAY)?;
+    Ok(Interval { days, micros, ..a })
 }
 
 /// `justify_days`: 30 days are a month.
 pub fn justify_days(a: Interval) -> Result<Interval, ValueError> {
-    let months = a.months.checked_add(a.days / DAYS_IN_MONTH).ok_or_else(out_of_range)?;
-    let mut out = Interval { months, days: a.days % DAYS_IN_MONTH, ..a };
-    if out.months > 0 && out.days < 0 {
-        out.days += DAYS_IN_MONTH;
-        out.months -= 1;
-    } else if out.months < 0 && out.days > 0 {
-        out.days -= DAYS_IN_MONTH;
-        out.months += 1;
-    }
-    Ok(out)
+    let (months, days) = carry(i128::from(a.months) * i128::from(DAYS_IN_MONTH) + i128::from(a.days), i64::from(DAYS_IN_MONTH))?;
+    Ok(Interval { months, days: days as i32, ..a })
 }
 
 /// `justify_interval`: both, and one sign for all.
 pub fn justify_interval(a: Interval) -> Result<Interval, ValueError> {
-    let days = i64::from(a.days) + a.micros / DAY;
-    let mut micros = a.micros % DAY;
-    let months = i64::from(a.months) + days / i64::from(DAYS_IN_MONTH);
-    let mut days = (days % i64::from(DAYS_IN_MONTH)) as i32;
-    let mut months = i32::try_from(months).map_err(|_| out_of_range())?;
-    if months > 0 && (days < 0 || days == 0 && micros < 0) {
-        days += DAYS_IN_MONTH;
-        months -= 1;
-    } else if months < 0 && (days > 0 || days == 0 && micros > 0) {
-        days -= DAYS_IN_MONTH;
-        months += 1;
-    }
-    if days > 0 && micros < 0 {
-        micros += DAY;
-        days -= 1;
-    } else if days < 0 && micros > 0 {
-        micros -= DAY;
-        days += 1;
-    }
-    Ok(Interval { months, days, micros })
+    const MONTH: i64 = DAYS_IN_MONTH as i64 * DAY;
+    let total = |micros: i64| i128::from(a.months) * i128::from(MONTH) + i128::from(a.days) * i128::from(DAY) + i128::from(micros);
+    // The whole days have to fit by themselves, even if the rest of the time would take one back.
+    carry(total(a.micros / DAY * DAY), MONTH)?;
+    let (months, rest) = carry(total(a.micros), MONTH)?;
+    Ok(Interval { months, days: (rest / DAY) as i32, micros: rest % DAY })
+}
+
+/// The whole units in a total and the remainder, both with the total's sign.
+fn carry(total: i128, unit: i64) -> Result<(i32, i64), ValueError> {
+    let whole = i32::try_from(total / i128::from(unit)).map_err(|_| out_of_range())?;
+    Ok((whole, (total % i128::from(unit)) as i64))
 }
 
 /// The arguments of `make_interval`.

@@ -1,40 +1,10 @@
-//! The words and numbers that a date, a time or an interval is written with, before anybody knows what they mean.
-//!
-//! PostgreSQL reads all its date and time types in two steps, and which inputs are accepted follows from the first one: the text is
-//! cut into fields by their first character and the punctuation in them. This module is that step, the table of key words, and the
-//! errors that both steps share.
+//! The vocabulary of date, time and interval input: keywords, units, numbers, and the errors that the parsers share.
 
 use common::sqlstate::SqlState;
 
+use crate::datetime::calendar::{DAY, HOUR, MINUTE, SECOND};
+use crate::datetime::zone::MAX_OFFSET_HOURS;
 use crate::error::ValueError;
-use crate::text::whitespace::is_space;
-
-/// More fields than this are refused.
-const FIELDS_MAX: usize = 25;
-/// So are longer texts.
-const LENGTH_MAX: usize = 153;
-
-/// What a field looks like.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Look {
-    Number,
-    Word,
-    /// Has `-`, `/` or `.` in it; may also be the name of a zone.
-    Date,
-    /// Has `:` in it.
-    Time,
-    /// A sign and a digit.
-    Signed,
-    /// A sign and a letter.
-    SignedWord,
-}
-
-/// A field, in lower case.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Token {
-    pub(crate) text: String,
-    pub(crate) look: Look,
-}
 
 /// Why a date, a time or an interval is refused; [`FieldError::with_text`] words it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -75,126 +45,6 @@ impl FieldError {
     }
 }
 
-/// Cuts a text into fields.
-pub(crate) fn tokens(text: &str) -> Result<Vec<Token>, FieldError> {
-    if text.len() > LENGTH_MAX {
-        return Err(FieldError::BadFormat);
-    }
-    let mut cutter = Cutter { bytes: text.as_bytes(), at: 0 };
-    let mut out = Vec::new();
-    while let Some(byte) = cutter.peek() {
-        if is_space(byte) {
-            cutter.at += 1;
-            continue;
-        }
-        let start = cutter.at;
-        let look = if byte.is_ascii_digit() {
-            cutter.after_digit()
-        } else if byte == b'.' {
-            cutter.at += 1;
-            cutter.skip(|b| b.is_ascii_digit());
-            Look::Number
-        } else if byte.is_ascii_alphabetic() {
-            cutter.after_letter()
-        } else if byte == b'+' || byte == b'-' {
-            out.push(cutter.after_sign()?);
-            check_count(&out)?;
-            continue;
-        } else if byte.is_ascii_punctuation() {
-            cutter.at += 1;
-            continue;
-        } else {
-            return Err(FieldError::BadFormat);
-        };
-        out.push(Token { text: text[start..cutter.at].to_ascii_lowercase(), look });
-        check_count(&out)?;
-    }
-    Ok(out)
-}
-
-fn check_count(tokens: &[Token]) -> Result<(), FieldError> {
-    if tokens.len() > FIELDS_MAX { Err(FieldError::BadFormat) } else { Ok(()) }
-}
-
-struct Cutter<'a> {
-    bytes: &'a [u8],
-    at: usize,
-}
-
-impl Cutter<'_> {
-    fn peek(&self) -> Option<u8> {
-        self.bytes.get(self.at).copied()
-    }
-
-    fn skip(&mut self, belongs: impl Fn(u8) -> bool) {
-        while self.peek().is_some_and(&belongs) {
-            self.at += 1;
-        }
-    }
-
-    fn after_digit(&mut self) -> Look {
-        self.skip(|b| b.is_ascii_digit());
-        match self.peek() {
-            Some(b':') => {
-                self.skip(|b| b.is_ascii_digit() || b == b':' || b == b'.');
-                Look::Time
-            }
-            Some(delimiter @ (b'-' | b'/' | b'.')) => {
-                self.at += 1;
-                if !self.peek().is_some_and(|b| b.is_ascii_digit()) {
-                    self.skip(|b| b.is_ascii_alphanumeric() || b == delimiter);
-                    return Look::Date;
-                }
-                self.skip(|b| b.is_ascii_digit());
-                if self.peek() == Some(delimiter) {
-                    self.skip(|b| b.is_ascii_digit() || b == delimiter);
-                    return Look::Date;
-                }
-                if delimiter == b'.' { Look::Number } else { Look::Date }
-            }
-            _ => Look::Number,
-        }
-    }
-
-    fn after_letter(&mut self) -> Look {
-        let start = self.at;
-        self.skip(|b| b.is_ascii_alphabetic());
-        let is_date = match self.peek() {
-            Some(b'-' | b'/' | b'.') => true,
-            Some(b) if b == b'+' || b.is_ascii_digit() => {
-                let word = String::from_utf8_lossy(&self.bytes[start..self.at]).to_ascii_lowercase();
-                keyword(&word).is_none()
-            }
-            _ => false,
-        };
-        if !is_date {
-            return Look::Word;
-        }
-        self.skip(|b| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'-' | b'/' | b'_' | b'.' | b':'));
-        Look::Date
-    }
-
-    fn after_sign(&mut self) -> Result<Token, FieldError> {
-        let sign = char::from(self.bytes[self.at]);
-        self.at += 1;
-        self.skip(is_space);
-        let start = self.at;
-        let look = match self.peek() {
-            Some(b) if b.is_ascii_digit() => {
-                self.skip(|b| b.is_ascii_digit() || matches!(b, b':' | b'.' | b'-'));
-                Look::Signed
-            }
-            Some(b) if b.is_ascii_alphabetic() => {
-                self.skip(|b| b.is_ascii_alphabetic());
-                Look::SignedWord
-            }
-            _ => return Err(FieldError::BadFormat),
-        };
-        let rest = String::from_utf8_lossy(&self.bytes[start..self.at]).to_ascii_lowercase();
-        Ok(Token { text: format!("{sign}{rest}"), look })
-    }
-}
-
 /// What a key word of a date or a time means.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Keyword {
@@ -225,7 +75,7 @@ pub(crate) enum Keyword {
 }
 
 /// A unit that labels the number after it (in dates) or before it (in intervals).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Unit {
     Microsecond,
     Millisecond,
@@ -326,7 +176,7 @@ pub(crate) fn unit(word: &str) -> Option<Unit> {
     })
 }
 
-/// A leading number as C's strtol reads it, and what comes after; `None` for the number when it is not there.
+/// The signed integer that a text begins with, if any, and the rest.
 pub(crate) fn leading_int(text: &str) -> Result<(Option<i64>, &str), FieldError> {
     let signs = usize::from(text.starts_with(['+', '-']));
     let digits = text[signs..].bytes().take_while(u8::is_ascii_digit).count();
@@ -361,4 +211,72 @@ pub(crate) fn fraction(text: &str) -> Result<f64, FieldError> {
 /// `.25` in microseconds, rounded.
 pub(crate) fn fraction_micros(text: &str) -> Result<i64, FieldError> {
     Ok((fraction(text)? * 1_000_000.0).round_ties_even() as i64)
+}
+
+/// Up to three integers with colons between them, and the rest of the text. A missing integer is 0.
+fn colon_separated(text: &str) -> Result<([Option<i64>; 3], &str), FieldError> {
+    let (first, mut rest) = leading_int(text)?;
+    let mut numbers = [first.or(Some(0)), None, None];
+    for number in &mut numbers[1..] {
+        let Some(tail) = rest.strip_prefix(':') else { break };
+        let (value, tail) = leading_i32(tail)?;
+        (*number, rest) = (value.or(Some(0)), tail);
+    }
+    Ok((numbers, rest))
+}
+
+/// The offset of `+02`, `-0330` or `+05:30:15`, in seconds east.
+pub(crate) fn offset_seconds(text: &str) -> Result<i64, FieldError> {
+    let unsigned = text.strip_prefix(['+', '-']).ok_or(FieldError::BadFormat)?;
+    let (numbers, rest) = colon_separated(unsigned).map_err(|_| FieldError::ZoneOverflow)?;
+    let parts = match numbers {
+        [Some(packed), None, _] if unsigned.len() > 2 && rest.is_empty() => [packed / 100, packed % 100, 0],
+        _ => numbers.map(Option::unwrap_or_default),
+    };
+    match parts {
+        [hours @ 0..=MAX_OFFSET_HOURS, minutes @ 0..60, seconds @ 0..60] if rest.is_empty() => {
+            Ok((hours * 3600 + minutes * 60 + seconds) * if text.starts_with('-') { -1 } else { 1 })
+        }
+        [0..=MAX_OFFSET_HOURS, 0..60, 0..60] => Err(FieldError::BadFormat),
+        _ => Err(FieldError::ZoneOverflow),
+    }
+}
+
+/// Hours, minutes, seconds and microseconds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Clock(pub(crate) [i64; 4]);
+
+impl Clock {
+    /// Reads `h:m`, `m:s.f` or `h:m:s[.f]`, with any number of hours. `pair_is_minutes` makes the first form `m:s`.
+    pub(crate) fn parse(text: &str, pair_is_minutes: bool) -> Result<Self, FieldError> {
+        let (numbers, rest) = colon_separated(text)?;
+        let micros = if rest.is_empty() { 0 } else { fraction_micros(rest)? };
+        let clock = match numbers {
+            [Some(hours), Some(minutes), Some(seconds)] => Self([hours, minutes, seconds, micros]),
+            [Some(minutes), Some(seconds), None] if pair_is_minutes || !rest.is_empty() => Self([0, minutes, seconds, micros]),
+            [Some(hours), Some(minutes), None] => Self([hours, minutes, 0, 0]),
+            _ => return Err(FieldError::BadFormat),
+        };
+        if clock.is_normal() { Ok(clock) } else { Err(FieldError::FieldOverflow) }
+    }
+
+    /// The parts of a time of day.
+    pub(crate) fn of(micros: i64) -> Self {
+        Self([micros / HOUR, micros / MINUTE % 60, micros / SECOND % 60, micros % SECOND])
+    }
+
+    /// A leap second is allowed, and so is a fraction that has rounded up to 1.
+    fn is_normal(self) -> bool {
+        matches!(self.0, [0..=i64::MAX, 0..60, 0..=60, 0..=SECOND])
+    }
+
+    /// The total in microseconds; `None` if it overflows.
+    pub(crate) fn micros(self) -> Option<i64> {
+        self.0.into_iter().zip([HOUR, MINUTE, SECOND, 1]).try_fold(0_i64, |sum, (count, unit)| sum.checked_add(count.checked_mul(unit)?))
+    }
+
+    /// The total, which has to be within 00:00 and 24:00.
+    pub(crate) fn time_of_day(self) -> Result<i64, FieldError> {
+        self.micros().filter(|micros| self.is_normal() && *micros <= DAY).ok_or(FieldError::FieldOverflow)
+    }
 }

@@ -20,18 +20,12 @@ fn truncated(local: i64, to: Unit) -> Option<i64> {
     let civil = civil_from_days(days);
     let year_start = |year: i64| days_from_civil(year, 1, 1) * DAY;
     // The first year of a span of years that counts from 1.
-    let first_year = |length: i64| {
-        if civil.year > 0 {
-            (civil.year + length - 1) / length * length - (length - 1)
-        } else {
-            -((length - 1 - (civil.year - 1)) / length) * length + 1
-        }
-    };
+    let first_year = |length: i64| civil.year - (civil.year - 1).rem_euclid(length);
     let clock = |unit: i64| days * DAY + time / unit * unit;
     Some(match to {
         Unit::Millennium => year_start(first_year(1000)),
         Unit::Century => year_start(first_year(100)),
-        Unit::Decade => year_start(if civil.year > 0 { civil.year / 10 * 10 } else { -((8 - (civil.year - 1)) / 10) * 10 }),
+        Unit::Decade => year_start(civil.year.div_euclid(10) * 10),
         Unit::Year => year_start(civil.year),
         Unit::Quarter => days_from_civil(civil.year, (civil.month - 1) / 3 * 3 + 1, 1) * DAY,
         Unit::Month => days_from_civil(civil.year, civil.month, 1) * DAY,

@@ -174,5 +174,5 @@ pub(crate) fn date_template(template: &str) -> Rc<DateTemplate> {
     }
 }
 
-/// The Roman numbers of the months, from December down, as they are searched.
-pub(crate) const ROMAN_MONTHS: [&str; 12] = ["XII", "XI", "X", "IX", "VIII", "VII", "VI", "V", "IV", "III", "II", "I"];
+/// The Roman numerals of the months.
+pub(crate) const ROMAN_MONTHS: [&str; 12] = ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII"];

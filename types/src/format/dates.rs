@@ -208,17 +208,13 @@ fn write_word(fields: &Fields, key: Key, modifiers: Modifiers, out: &mut String)
 }
 
 fn write_roman_month(fields: &Fields, case: Case, modifiers: Modifiers, out: &mut String) {
-    if fields.month == 0 && fields.year == 0 {
-        return;
-    }
-    // The numbers stand from December down. Whole years of an interval are month 12; negative ones count backwards.
-    let at = match fields.month {
-        0 if fields.year >= 0 => 0,
-        0 => 11,
-        month if month < 0 => -(month + 1),
-        month => 12 - month,
+    // An interval's months count round the year, backwards from December if they are negative.
+    let index = match fields.year * 12 + fields.month {
+        0 if fields.is_interval => return,
+        ..0 if fields.is_interval => fields.month,
+        _ => fields.month - 1,
     };
-    let roman = usize::try_from(at).ok().and_then(|at| ROMAN_MONTHS.get(at).copied()).unwrap_or("");
+    let roman = ROMAN_MONTHS[index.rem_euclid(12) as usize];
     let width = if modifiers.fill { 0 } else { 4 };
     let _ = write!(out, "{:<width$}", cased(roman, case));
 }

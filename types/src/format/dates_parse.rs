@@ -1,273 +1,206 @@
-//! `to_date` and `to_timestamp` with a template: the fields that were read, put together.
+//! `to_date`, `to_timestamp` and jsonpath's `.datetime()`: from the values that a template has read to a date or time.
+//!
+//! A text may name a day in several ways at once. The later of these overrides the earlier: a Julian day, an ISO week, a month and a day of the month.
+//! A day of the year then supplies the month and the day if they are still 1.
 
 use common::datum::Datum;
 use common::types::{Scalar, SqlType};
 
-use crate::datetime::calendar::{self, DAY, HOUR, MINUTE, SECOND, days_from_civil, is_date, is_timestamp};
+use crate::datetime::calendar::{self, Civil, DAY, HOUR, MINUTE, SECOND, civil_from_days, days_from_civil, is_date, is_timestamp};
+use crate::datetime::interval_text::rounded;
 use crate::datetime::moment::Moment;
 use crate::datetime::timetz::TimeTz;
 use crate::datetime::tokens::FieldError;
 use crate::datetime::zone::{self, MAX_OFFSET_HOURS};
 use crate::datetime::{overflow, timestamp_out_of_range};
 use crate::error::ValueError;
-use crate::format::date_keywords::{DateMode, Key, date_template};
-use crate::format::dates_read::{Fields, read, read_whole, refused};
+use crate::format::date_keywords::{Key, date_template};
+use crate::format::date_pattern::{Rules, Slot, refused};
+use crate::format::dates_read::{Values, read};
 use crate::format::template::Node;
 use crate::format_settings::TimeZone;
 use crate::value::typmod;
 
+/// The literal characters that a standard template may have outside quotes.
+const SEPARATORS: &str = "-./,':; ";
+
 /// `to_date(text, text)`.
 pub fn to_date(text: &str, template: &str) -> Result<i32, ValueError> {
-    let read = put_together(read(text, &date_template(template))?, text)?;
-    let days = days_from_civil(read.year, read.month, read.day);
-    let date = i32::try_from(days).ok().filter(|_| is_date(days));
-    date.ok_or_else(|| overflow(format!("date out of range: \"{text}\"")))
+    Reading::new(text, template, Rules::Lenient)?.date(text)
 }
 
-/// `to_timestamp(text, text)`; a text without a zone is of the clock of `time_zone`.
+/// `to_timestamp(text, text)`; a text without a zone is in `time_zone`.
 pub fn to_timestamp(text: &str, template: &str, time_zone: TimeZone) -> Result<i64, ValueError> {
-    let fields = read(text, &date_template(template))?;
-    let precision = fields.precision;
-    let read = put_together(fields, text)?;
-    let time = read.hour * HOUR + read.minute * MINUTE + read.second * SECOND + read.micros;
-    let local = days_from_civil(read.year, read.month, read.day).checked_mul(DAY).and_then(|t| t.checked_add(time));
-    let local = local.ok_or_else(timestamp_out_of_range)?;
-    let instant = match read.offset {
-        Some(offset) => local.checked_sub(offset * SECOND),
+    let reading = Reading::new(text, template, Rules::Lenient)?;
+    let instant = reading.local().and_then(|local| match reading.offset {
+        Some(offset) => local.checked_sub(i64::from(offset) * SECOND),
         None => zone::to_utc(time_zone, local),
-    };
+    });
     let instant = instant.filter(|t| is_timestamp(*t)).ok_or_else(timestamp_out_of_range)?;
-    if precision == 0 {
-        return Ok(instant);
-    }
-    match typmod::apply_typmod(Datum::Timestamp(instant), SqlType::with_typmod(Scalar::Timestamptz, precision), true)? {
+    let ty = SqlType::with_typmod(Scalar::Timestamptz, reading.precision.unwrap_or(-1));
+    match typmod::apply_typmod(Datum::Timestamp(instant), ty, true)? {
         Datum::Timestamp(rounded) => Ok(rounded),
         _ => Ok(instant),
     }
 }
 
-/// What may stand between the fields of a template of the standard.
-const SEPARATORS: &str = "-./,':; ";
-
-/// Reads a text by a template of the standard, whose fields tell what type it is of.
+/// Reads a text by the SQL standard's rules. The template's fields determine the type.
 pub(crate) fn to_moment(text: &str, template: &str) -> Result<Moment, ValueError> {
-    let wrong = |message: &str| Err(refused(message.to_owned(), None, None));
-    // Whatever is in quotes may stand there.
+    let wrong = |message: &str| refused(message.to_owned(), None, None);
     let unquoted: String = template.split('"').step_by(2).collect();
     for node in date_template(&unquoted).iter() {
         if let Node::Char(c) | Node::Space(c) | Node::Separator(c) = node
             && !SEPARATORS.contains(*c)
         {
-            return wrong(&format!("invalid datetime format separator: \"{c}\""));
+            return Err(wrong(&format!("invalid datetime format separator: \"{c}\"")));
         }
     }
-    let template = date_template(template);
-    let (mut is_dated, mut is_timed, mut is_zoned) = (false, false, false);
-    for node in template.iter() {
-        let Node::Key(keyword, _) = node else { continue };
-        match keyword.key {
-            Key::Exact => {}
-            Key::Zone(_) | Key::Offset | Key::ZoneHour | Key::ZoneMinute => is_zoned = true,
-            Key::HalfOfDay(..) | Key::Fraction(_) | Key::Hour24 | Key::Hour12 | Key::Minute => is_timed = true,
-            Key::Second | Key::SecondOfDay | Key::Millisecond | Key::Microsecond => is_timed = true,
-            _ => is_dated = true,
+    let nodes = date_template(template);
+    let has = |part: Part| nodes.iter().any(|node| matches!(node, Node::Key(keyword, _) if Part::of(keyword.key) == Some(part)));
+    let mut reading = Reading::new(text, template, Rules::Standard)?;
+    reading.time = reading.precision.and_then(|digits| rounded(reading.time, digits)).unwrap_or(reading.time);
+    let local = || reading.local().filter(|t| is_timestamp(*t)).ok_or_else(timestamp_out_of_range);
+    // The standard rules read every field, so there is an offset exactly if the template has a zone.
+    match (has(Part::Date), has(Part::Time), reading.offset) {
+        (true, true, Some(offset)) => Ok(Moment::Timestamptz(local()?.saturating_sub(i64::from(offset) * SECOND), offset)),
+        (true, true, None) => local().map(Moment::Timestamp),
+        (true, false, Some(_)) => Err(wrong("datetime format is zoned but not timed")),
+        (true, false, None) => reading.date(text).map(Moment::Date),
+        (false, true, Some(offset)) => Ok(Moment::Timetz(TimeTz { time: reading.time, offset })),
+        (false, true, None) => Ok(Moment::Time(reading.time)),
+        (false, false, _) => Err(wrong("datetime format is not dated and not timed")),
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Part {
+    Date,
+    Time,
+}
+
+impl Part {
+    fn of(key: Key) -> Option<Self> {
+        match key {
+            Key::Exact | Key::Zone(_) | Key::Offset | Key::ZoneHour | Key::ZoneMinute => None,
+            Key::HalfOfDay(..) | Key::Hour24 | Key::Hour12 | Key::Minute | Key::Second | Key::SecondOfDay => Some(Self::Time),
+            Key::Fraction(_) | Key::Millisecond | Key::Microsecond => Some(Self::Time),
+            _ => Some(Self::Date),
         }
     }
-    let fields = read_whole(text, &template)?;
-    let precision = fields.precision;
-    let read = put_together(fields, text)?;
-    let rounded = |time: i64| match precision {
-        0 => time,
-        digits => crate::datetime::interval_text::rounded(time, digits).unwrap_or(time),
+}
+
+/// What a text means.
+struct Reading {
+    /// Days since 1970-01-01.
+    days: i64,
+    /// Microseconds since midnight.
+    time: i64,
+    /// Seconds east of Greenwich.
+    offset: Option<i32>,
+    precision: Option<i32>,
+}
+
+impl Reading {
+    fn new(text: &str, template: &str, rules: Rules) -> Result<Self, ValueError> {
+        let values = read(text, template, rules)?;
+        let (time, days) = (time_of_day(&values)?, day(&values)?);
+        let (time, days) = time.zip(days).ok_or_else(|| FieldError::FieldOverflow.with_text("timestamp", text))?;
+        let offset =
+            values.zone_sign.map(|sign| offset(&values, sign).ok_or_else(|| FieldError::ZoneOverflow.with_text("timestamp", text)));
+        Ok(Self { days, time, offset: offset.transpose()?, precision: values.precision })
+    }
+
+    fn date(&self, text: &str) -> Result<i32, ValueError> {
+        i32::try_from(self.days).ok().filter(|_| is_date(self.days)).ok_or_else(|| overflow(format!("date out of range: \"{text}\"")))
+    }
+
+    fn local(&self) -> Option<i64> {
+        self.days.checked_mul(DAY)?.checked_add(self.time)
+    }
+}
+
+/// The sum of `(count, limit, unit)`; `None` if a count is not in `0..limit`.
+fn sum_within_limits(parts: &[(i64, i64, i64)]) -> Option<i64> {
+    parts.iter().map(|&(count, limit, unit)| (0..limit).contains(&count).then(|| count * unit)).sum()
+}
+
+fn offset(values: &Values, sign: i64) -> Option<i32> {
+    let (hours, minutes) = (values.get(Slot::ZoneHour).unwrap_or(0), values.get(Slot::ZoneMinute).unwrap_or(0));
+    i32::try_from(sign * sum_within_limits(&[(hours, MAX_OFFSET_HOURS + 1, 3600), (minutes, 60, 60)])?).ok()
+}
+
+/// `None` if a field is out of range.
+fn time_of_day(values: &Values) -> Result<Option<i64>, ValueError> {
+    let seconds = values.get(Slot::SecondOfDay).unwrap_or(0);
+    let hour = match values.get(Slot::Hour).unwrap_or(seconds / 3600) {
+        hour if !values.is_12_hour_clock => hour,
+        hour @ 1..=12 => hour % 12 + values.get(Slot::Afternoon).map_or(0, |_| 12),
+        hour => {
+            let hint = "Use the 24-hour clock, or give an hour between 1 and 12.";
+            return Err(refused(format!("hour \"{hour}\" is invalid for the 12-hour clock"), None, Some(hint)));
+        }
     };
-    let time = rounded(read.hour * HOUR + read.minute * MINUTE + read.second * SECOND + read.micros);
-    let offset = i32::try_from(read.offset.unwrap_or(0)).unwrap_or(0);
-    let missing_zone = |ty: &str| wrong(&format!("missing time zone in input string for type {ty}"));
-    let days = days_from_civil(read.year, read.month, read.day);
-    let timestamp = || {
-        let micros = days.checked_mul(DAY).and_then(|micros| micros.checked_add(time)).filter(|micros| is_timestamp(*micros));
-        micros.ok_or_else(timestamp_out_of_range)
+    Ok(sum_within_limits(&[
+        (hour, 24, HOUR),
+        (values.get(Slot::Minute).unwrap_or(seconds / 60 % 60), 60, MINUTE),
+        (values.get(Slot::Second).unwrap_or(seconds % 60), 60, SECOND),
+        (values.get(Slot::Millisecond).unwrap_or(0) * 1000 + values.get(Slot::Microsecond).unwrap_or(0), SECOND, 1),
+    ]))
+}
+
+/// The astronomical year. Negative years and centuries are BC, and `BC` reverses the sign.
+fn year(values: &Values) -> Option<i64> {
+    let era = values.get(Slot::BeforeChrist).map_or(1, |_| -1);
+    let in_century = |century: i64, year: i64| century.signum() * ((century.abs() - 1) * 100 + year);
+    let (signed, is_bc) = match (values.get(Slot::Century).map(|century| century * era), values.get(Slot::Year)) {
+        (Some(century), Some(year)) if values.is_year_of_century => {
+            (in_century(century, if year % 100 == 0 { 100 } else { year % 100 }), century < 0)
+        }
+        (_, Some(year)) => (year * era, year * era < 0),
+        // A century alone means its earliest year.
+        (Some(century), None) => (in_century(century, if century < 0 { 100 } else { 1 }), century < 0),
+        (None, None) => return None,
     };
-    match (is_dated, is_timed, is_zoned) {
-        (true, true, true) if read.offset.is_none() => missing_zone("timestamptz"),
-        (true, true, true) => Ok(Moment::Timestamptz(timestamp()? - i64::from(offset) * SECOND, offset)),
-        (true, true, false) => timestamp().map(Moment::Timestamp),
-        (true, false, true) => wrong("datetime format is zoned but not timed"),
-        (true, false, false) => match i32::try_from(days) {
-            Ok(date) if is_date(days) => Ok(Moment::Date(date)),
-            _ => Err(overflow(format!("date out of range: \"{text}\""))),
-        },
-        (false, true, true) if read.offset.is_none() => missing_zone("timetz"),
-        (false, true, true) => Ok(Moment::Timetz(TimeTz { time, offset })),
-        (false, true, false) => Ok(Moment::Time(time)),
-        (false, false, _) => wrong("datetime format is not dated and not timed"),
-    }
+    Some(signed + i64::from(is_bc))
 }
 
-/// The fields put together.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Read {
-    year: i64,
-    month: i64,
-    day: i64,
-    hour: i64,
-    minute: i64,
-    second: i64,
-    micros: i64,
-    /// Seconds east of Greenwich, if the text has a zone.
-    offset: Option<i64>,
-}
+/// Days since 1970-01-01; `None` if a field is out of range.
+fn day(values: &Values) -> Result<Option<i64>, ValueError> {
+    let first_day_of = |week: i64| 7 * week - 6;
+    let mut known = year(values).map(|year| Civil { year, month: 1, day: 1 });
+    if let Some(julian) = values.get(Slot::Julian) {
+        known = Some(civil_from_days(julian - calendar::julian_day(0)));
+    }
+    if let Some(week) = values.get(Slot::IsoWeek) {
+        let after_monday = values.get(Slot::Weekday).map_or(0, |weekday| if weekday > 1 { weekday - 2 } else { 6 });
+        known = Some(iso_day(known.map_or(0, |date| date.year), first_day_of(week) + after_monday));
+    }
+    let mut date = known.unwrap_or(Civil { year: 0, month: 1, day: 1 });
+    date.month = values.get(Slot::Month).unwrap_or(date.month);
+    date.day = values.get(Slot::WeekOfMonth).map(first_day_of).or(values.get(Slot::Day)).unwrap_or(date.day);
 
-/// Puts the fields together; `text` is for errors.
-fn put_together(fields: Fields, text: &str) -> Result<Read, ValueError> {
-    let (hour, minute, second) = clock(&fields)?;
-    let micros = i64::from(fields.millis) * 1_000 + i64::from(fields.micros);
-    let overflow = || FieldError::FieldOverflow.with_text("timestamp", text);
-    let offset = offset(&fields).map_err(|error| error.with_text("timestamp", text));
-    let Date { year, month, day, has } = date(fields)?;
-    let whole = has.year && has.month && has.day;
-    let wrong_month = has.month && !(1..=12).contains(&month);
-    let wrong_day = has.day && !(1..=31).contains(&day);
-    if wrong_month || wrong_day || whole && day > calendar::days_in_month(year, month) {
-        return Err(overflow());
-    }
-    let is_time = (0..24).contains(&hour) && (0..60).contains(&minute) && (0..60).contains(&second) && (0..1_000_000).contains(&micros);
-    if !is_time {
-        return Err(overflow());
-    }
-    let offset = offset?;
-    Ok(Read { year, month, day, hour, minute, second, micros, offset })
-}
-
-fn offset(fields: &Fields) -> Result<Option<i64>, FieldError> {
-    if fields.zone_sign == 0 {
-        return Ok(None);
-    }
-    let (hour, minute) = (i64::from(fields.zone_hour), i64::from(fields.zone_minute));
-    if !(0..=MAX_OFFSET_HOURS).contains(&hour) || !(0..60).contains(&minute) {
-        return Err(FieldError::ZoneOverflow);
-    }
-    Ok(Some((hour * 60 + minute) * 60 * i64::from(fields.zone_sign)))
-}
-
-fn clock(fields: &Fields) -> Result<(i64, i64, i64), ValueError> {
-    let of_day = fields.second_of_day;
-    let pick = |field: i32, otherwise: i32| i64::from(if field != 0 { field } else { otherwise });
-    let mut hour = pick(fields.hour, of_day / 3600);
-    let minute = pick(fields.minute, of_day % 3600 / 60);
-    let second = pick(fields.second, of_day % 60);
-    if fields.is_12_hours {
-        if !(1..=12).contains(&hour) {
-            return Err(refused(
-                format!("hour \"{hour}\" is invalid for the 12-hour clock"),
-                None,
-                Some("Use the 24-hour clock, or give an hour between 1 and 12."),
-            ));
-        }
-        hour = hour % 12 + if fields.afternoon != 0 { 12 } else { 0 };
-    }
-    Ok((hour, minute, second))
-}
-
-/// Which parts of a date are known.
-#[derive(Clone, Copy, Default)]
-struct Known {
-    year: bool,
-    month: bool,
-    day: bool,
-}
-
-const ALL_KNOWN: Known = Known { year: true, month: true, day: true };
-
-struct Date {
-    year: i64,
-    month: i64,
-    day: i64,
-    has: Known,
-}
-
-impl Date {
-    fn set_days(&mut self, days: i64) {
-        let civil = calendar::civil_from_days(days);
-        (self.year, self.month, self.day, self.has) = (civil.year, civil.month, civil.day, ALL_KNOWN);
-    }
-}
-
-fn year_of(fields: &Fields) -> Option<i64> {
-    let bc = fields.before_christ != 0;
-    let century = if bc { -i64::from(fields.century) } else { i64::from(fields.century) };
-    if fields.year != 0 {
-        if century != 0 && fields.year_digits <= 2 {
-            let in_century = i64::from(fields.year % 100);
-            return Some(match (in_century, century >= 0) {
-                (0, true) => century * 100,
-                (0, false) => century * 100 + 1,
-                (year, true) => (century - 1) * 100 + year,
-                (year, false) => (century + 1) * 100 - year + 1,
-            });
-        }
-        let year = if bc { -i64::from(fields.year) } else { i64::from(fields.year) };
-        return Some(if year < 0 { year + 1 } else { year });
-    }
-    match century {
-        0 => None,
-        century if century > 0 => Some((century - 1) * 100 + 1),
-        century => Some(century * 100 + 1),
-    }
-}
-
-fn date(mut fields: Fields) -> Result<Date, ValueError> {
-    let is_iso = fields.mode == Some(DateMode::IsoWeek);
-    let year = year_of(&fields);
-    let mut date = Date { year: year.unwrap_or(0), month: 1, day: 1, has: Known { year: year.is_some(), ..Known::default() } };
-    if fields.julian != 0 {
-        date.set_days(i64::from(fields.julian) - calendar::julian_day(0));
-    }
-    if fields.week != 0 && is_iso {
-        let monday = calendar::iso_year_start(date.year) + (i64::from(fields.week) - 1) * 7;
-        let weekday = i64::from(fields.weekday);
-        date.set_days(match weekday {
-            0 => monday,
-            weekday if weekday > 1 => monday + weekday - 2,
-            _ => monday + 6,
-        });
-    } else if fields.week != 0 {
-        fields.day_of_year = (fields.week - 1).saturating_mul(7).saturating_add(1);
-    }
-    if fields.week_of_month != 0 {
-        fields.day = (fields.week_of_month - 1).saturating_mul(7).saturating_add(1);
-    }
-    if fields.day != 0 {
-        (date.day, date.has.day) = (i64::from(fields.day), true);
-    }
-    if fields.month != 0 {
-        (date.month, date.has.month) = (i64::from(fields.month), true);
-    }
-    if fields.day_of_year != 0 && (date.month <= 1 || date.day <= 1) {
-        if date.year == 0 && fields.before_christ == 0 {
+    let ordinal = values.get(Slot::Week).map(first_day_of).or(values.get(Slot::DayOfYear));
+    if let Some(number) = ordinal.or(values.get(Slot::IsoDayOfYear)).filter(|_| date.month.min(date.day) <= 1) {
+        if date.year == 0 && values.get(Slot::BeforeChrist).is_none() {
             return Err(refused("cannot calculate day of year without year information".to_owned(), None, None));
         }
-        by_day_of_year(&mut date, i64::from(fields.day_of_year), is_iso);
+        date = if ordinal.is_some() { completed(date, number) } else { iso_day(date.year, number) };
     }
-    Ok(date)
+    // Without a year, 30 February runs on into March.
+    let days_max = if known.is_some() { calendar::days_in_month(date.year, date.month) } else { 31 };
+    let is_valid = (1..=12).contains(&date.month) && (1..=days_max).contains(&date.day);
+    Ok(is_valid.then(|| days_from_civil(date.year, date.month, date.day)))
 }
 
-fn by_day_of_year(date: &mut Date, day_of_year: i64, is_iso: bool) {
-    if is_iso {
-        date.set_days(calendar::iso_year_start(date.year) + day_of_year - 1);
-        return;
-    }
-    let mut left = day_of_year;
-    let mut month = 1;
-    while month <= 12 && left > calendar::days_in_month(date.year, month) {
-        left -= calendar::days_in_month(date.year, month);
-        month += 1;
-    }
-    if date.month <= 1 {
-        date.month = month;
-    }
-    if date.day <= 1 {
-        date.day = left;
-    }
-    (date.has.month, date.has.day) = (true, true);
+/// A day of an ISO year, counted from 1.
+fn iso_day(year: i64, number: i64) -> Civil {
+    civil_from_days(calendar::iso_year_start(year) + number - 1)
+}
+
+/// Fills in the month or day from a day of the year. Days beyond the year are in month 13.
+fn completed(date: Civil, day_of_year: i64) -> Civil {
+    let days_before = |month: i64| days_from_civil(date.year, month, 1) - days_from_civil(date.year, 1, 1);
+    let month = (2..=13).rfind(|month| days_before(*month) < day_of_year).unwrap_or(1);
+    let unless_given = |given: i64, derived: i64| if given > 1 { given } else { derived };
+    Civil { year: date.year, month: unless_given(date.month, month), day: unless_given(date.day, day_of_year - days_before(month)) }
 }

@@ -1,4 +1,4 @@
-//! Templates of numbers: what `to_char` and `to_number` need to know of the whole before they begin.
+//! Templates of numbers, checked and summarised once for `to_char` and `to_number`.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -8,193 +8,177 @@ use common::sqlstate::SqlState;
 use crate::error::ValueError;
 use crate::format::template::{Keyword, Kind, Node, Ordinal, TemplateCache, parse};
 
+/// A pattern of a template. The locale is always C, so `D` and `G` are the same as `.` and `,`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Key {
     Comma,
     Point,
     Zero,
     Nine,
-    /// B: known, and does nothing.
+    /// `B`, which has no effect.
     Blank,
-    /// C and SP, which PostgreSQL knows and ignores.
+    /// `C` and `SP`, which have none either.
     Ignored,
-    LocalePoint,
     Exponent,
     Fill,
-    LocaleGroup,
     Currency,
     Minus,
     Plus,
     Bracket,
-    /// In capitals or not.
-    Roman(bool),
+    UpperRoman,
+    LowerRoman,
     PlusMinus,
-    LocaleSign,
+    /// `S`: a sign that stays next to the digits.
+    AnchoredSign,
     Ending(Ordinal),
     Shift,
 }
+
+use Key::{
+    AnchoredSign, Blank, Bracket, Comma, Currency, Ending, Exponent, Fill, Ignored, LowerRoman, Minus, Nine, Plus, PlusMinus, Point, Shift,
+    UpperRoman, Zero,
+};
 
 macro_rules! keywords {
     ($($name:literal $key:expr;)*) => { &[$(Keyword { name: $name, key: $key }),*] };
 }
 
-/// All of them: a key word stands before the shorter ones that it begins with.
+/// A keyword comes before the shorter ones that it begins with.
 #[rustfmt::skip]
 static KEYWORDS: &[Keyword<Key>] = keywords! {
-    "," Key::Comma; "." Key::Point; "0" Key::Zero; "9" Key::Nine;
-    "B" Key::Blank; "C" Key::Ignored; "D" Key::LocalePoint; "EEEE" Key::Exponent; "FM" Key::Fill; "G" Key::LocaleGroup; "L" Key::Currency;
-    "MI" Key::Minus; "PL" Key::Plus; "PR" Key::Bracket; "RN" Key::Roman(true); "SG" Key::PlusMinus; "SP" Key::Ignored;
-    "S" Key::LocaleSign; "TH" Key::Ending(Ordinal::Upper); "V" Key::Shift;
-    "b" Key::Blank; "c" Key::Ignored; "d" Key::LocalePoint; "eeee" Key::Exponent; "fm" Key::Fill; "g" Key::LocaleGroup; "l" Key::Currency;
-    "mi" Key::Minus; "pl" Key::Plus; "pr" Key::Bracket; "rn" Key::Roman(false); "sg" Key::PlusMinus; "sp" Key::Ignored;
-    "s" Key::LocaleSign; "th" Key::Ending(Ordinal::Lower); "v" Key::Shift;
+    "9" Nine; "0" Zero;
+    "." Point; "D" Point; "d" Point;
+    "," Comma; "G" Comma; "g" Comma;
+    "MI" Minus; "mi" Minus; "PL" Plus; "pl" Plus; "SG" PlusMinus; "sg" PlusMinus; "PR" Bracket; "pr" Bracket;
+    "SP" Ignored; "sp" Ignored; "C" Ignored; "c" Ignored; "B" Blank; "b" Blank;
+    "S" AnchoredSign; "s" AnchoredSign;
+    "FM" Fill; "fm" Fill; "L" Currency; "l" Currency; "V" Shift; "v" Shift;
+    "TH" Ending(Ordinal::Upper); "th" Ending(Ordinal::Lower);
+    "RN" UpperRoman; "rn" LowerRoman; "EEEE" Exponent; "eeee" Exponent;
 };
 
-/// Where the sign of `S` goes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum SignPlace {
-    #[default]
-    None,
-    Before,
-    After,
+/// A pattern, the patterns that must not come before it, and the error if one does.
+const CONFLICTS: &[(Key, &[Key], &str)] = &[
+    (Nine, &[Bracket], r#""9" must be ahead of "PR""#),
+    (Zero, &[Bracket], r#""0" must be ahead of "PR""#),
+    (Point, &[Point], "multiple decimal points"),
+    (Point, &[Shift], r#"cannot use "V" and decimal point together"#),
+    (Shift, &[Point], r#"cannot use "V" and decimal point together"#),
+    (AnchoredSign, &[AnchoredSign], r#"cannot use "S" twice"#),
+    (AnchoredSign, &[Plus, Minus, PlusMinus, Bracket], r#"cannot use "S" and "PL"/"MI"/"SG"/"PR" together"#),
+    (Minus, &[AnchoredSign], r#"cannot use "S" and "MI" together"#),
+    (Plus, &[AnchoredSign], r#"cannot use "S" and "PL" together"#),
+    (PlusMinus, &[AnchoredSign], r#"cannot use "S" and "SG" together"#),
+    (Bracket, &[AnchoredSign, Plus, Minus, PlusMinus], r#"cannot use "PR" and "S"/"PL"/"MI"/"SG" together"#),
+];
+
+/// The patterns that rule out `EEEE`.
+const NOT_WITH_EXPONENT: &[Key] = &[AnchoredSign, Bracket, Minus, Plus, PlusMinus, Blank, Fill, UpperRoman, LowerRoman, Shift];
+
+/// A part of a template.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Item {
+    Pattern(Key),
+    Literal(char),
 }
 
-/// What the template says of the number as a whole.
-#[derive(Clone, Copy, Debug, Default)]
-#[allow(clippy::struct_excessive_bools, reason = "each key word may be there or not")]
-pub(crate) struct Shape {
-    /// Digits before the point, after it, and after `V`.
-    pub(crate) pre: i32,
-    pub(crate) post: i32,
-    pub(crate) shift: i32,
-    pub(crate) sign_place: SignPlace,
-    /// Digits before `S`.
-    pub(crate) pre_sign: i32,
-    /// Where zeros begin, counted from 1, and where they end.
-    pub(crate) zero_start: i32,
-    pub(crate) zero_end: i32,
-    pub(crate) has_zero: bool,
-    pub(crate) has_blank: bool,
-    pub(crate) has_point: bool,
-    pub(crate) fill: bool,
-    pub(crate) has_sign: bool,
-    pub(crate) has_plus: bool,
-    pub(crate) has_minus: bool,
-    pub(crate) has_bracket: bool,
-    pub(crate) is_roman: bool,
-    pub(crate) is_shifted: bool,
-    pub(crate) has_exponent: bool,
+/// How the number as a whole is written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Notation {
+    Positional,
+    Roman,
+    Scientific,
 }
 
-/// A parsed template.
+/// A checked template. A *column* is a `9`, a `0` or the decimal point; columns count from 0.
 #[derive(Debug)]
 pub(crate) struct NumberTemplate {
-    pub(crate) nodes: Vec<Node<Key>>,
-    pub(crate) shape: Shape,
+    pub(crate) items: Vec<Item>,
+    pub(crate) notation: Notation,
+    /// The columns before the point.
+    pub(crate) integer_digits: usize,
+    /// The columns after it.
+    pub(crate) fraction_digits: usize,
+    /// The power of ten that `V` multiplies by.
+    pub(crate) shift: usize,
+    /// The column from which an integer part is padded with zeros.
+    pub(crate) zero_padding_from: Option<usize>,
+    /// The number of digit columns up to and including the last `0`.
+    pub(crate) digits_to_last_zero: usize,
+    /// Whether `S` comes before the last integer digit.
+    pub(crate) sign_leads: bool,
+    /// The patterns that occur, once each.
+    used: Vec<Key>,
 }
 
-fn syntax(message: &str) -> ValueError {
-    ValueError::new(SqlState::SYNTAX_ERROR, message)
-}
-
-impl Shape {
-    fn add(&mut self, key: Key) -> Result<(), ValueError> {
-        if self.has_exponent && key != Key::Exponent {
-            return Err(syntax("\"EEEE\" must be the last pattern used"));
-        }
-        match key {
-            Key::Nine | Key::Zero => self.digit(key == Key::Zero)?,
-            Key::Blank if self.pre == 0 && self.post == 0 && !self.has_zero => self.has_blank = true,
-            Key::LocalePoint | Key::Point => {
-                if self.has_point {
-                    return Err(syntax("multiple decimal points"));
-                }
-                if self.is_shifted {
-                    return Err(syntax("cannot use \"V\" and decimal point together"));
-                }
-                self.has_point = true;
-            }
-            Key::Fill => self.fill = true,
-            Key::LocaleSign | Key::Minus | Key::Plus | Key::PlusMinus | Key::Bracket => self.sign(key)?,
-            Key::Roman(_) => self.is_roman = true,
-            Key::Shift => {
-                if self.has_point {
-                    return Err(syntax("cannot use \"V\" and decimal point together"));
-                }
-                self.is_shifted = true;
-            }
-            Key::Exponent => self.exponent()?,
-            Key::Comma | Key::Blank | Key::Ignored | Key::LocaleGroup | Key::Currency | Key::Ending(_) => {}
-        }
-        Ok(())
+impl NumberTemplate {
+    /// Whether the pattern occurs.
+    pub(crate) fn has(&self, key: Key) -> bool {
+        self.used.contains(&key)
     }
 
-    fn digit(&mut self, zero: bool) -> Result<(), ValueError> {
-        if self.has_bracket {
-            return Err(syntax(if zero { "\"0\" must be ahead of \"PR\"" } else { "\"9\" must be ahead of \"PR\"" }));
-        }
-        if zero && !self.has_zero && !self.has_point {
-            self.has_zero = true;
-            self.zero_start = self.pre + 1;
-        }
-        let count = match (self.has_point, self.is_shifted && !zero) {
-            (_, true) => &mut self.shift,
-            (true, _) => &mut self.post,
-            (false, _) => &mut self.pre,
+    fn new(text: &str) -> Result<Self, ValueError> {
+        let item = |node: Node<Key>| match node {
+            Node::Key(keyword, _) => Item::Pattern(keyword.key),
+            Node::Separator(c) | Node::Space(c) | Node::Char(c) => Item::Literal(c),
         };
-        *count += 1;
-        if zero {
-            self.zero_end = self.pre + self.post;
-        }
-        Ok(())
-    }
+        let items: Vec<Item> = parse(text, KEYWORDS, Kind::Numbers).into_iter().map(item).collect();
+        let keys: Vec<Key> = items.iter().filter_map(|item| if let Item::Pattern(key) = item { Some(*key) } else { None }).collect();
+        let used = check(&keys)?;
 
-    fn sign(&mut self, key: Key) -> Result<(), ValueError> {
-        let with_sign = |name: &str| Err(syntax(&format!("cannot use \"S\" and \"{name}\" together")));
-        match key {
-            Key::LocaleSign => {
-                if self.has_sign {
-                    return Err(syntax("cannot use \"S\" twice"));
-                }
-                if self.has_plus || self.has_minus || self.has_bracket {
-                    return with_sign("PL\"/\"MI\"/\"SG\"/\"PR");
-                }
-                self.has_sign = true;
-                (self.sign_place, self.pre_sign) =
-                    if self.has_point { (SignPlace::After, self.pre_sign) } else { (SignPlace::Before, self.pre) };
-            }
-            Key::Minus if self.has_sign => return with_sign("MI"),
-            Key::Plus if self.has_sign => return with_sign("PL"),
-            Key::PlusMinus if self.has_sign => return with_sign("SG"),
-            Key::Minus => self.has_minus = true,
-            Key::Plus => self.has_plus = true,
-            Key::PlusMinus => (self.has_minus, self.has_plus) = (true, true),
-            _ => {
-                if self.has_sign || self.has_plus || self.has_minus {
-                    return Err(syntax("cannot use \"PR\" and \"S\"/\"PL\"/\"MI\"/\"SG\" together"));
-                }
-                self.has_bracket = true;
-            }
-        }
-        Ok(())
+        let position = |key: Key| keys.iter().position(|found| *found == key);
+        let (point, scaled_from) = (position(Point).unwrap_or(keys.len()), position(Shift).unwrap_or(keys.len()));
+        let digits = |keys: &[Key]| keys.iter().filter(|key| matches!(key, Nine | Zero)).count();
+        let nines_after_v = |end: usize| keys[..end].iter().skip(scaled_from).filter(|key| **key == Nine).count();
+        let unscaled_digits_before = |end: usize| digits(&keys[..end]) - nines_after_v(end);
+        let integer_digits = digits(&keys[..point]);
+        let notation = match (used.contains(&Exponent), used.contains(&UpperRoman) || used.contains(&LowerRoman)) {
+            (true, _) => Notation::Scientific,
+            (false, true) => Notation::Roman,
+            (false, false) => Notation::Positional,
+        };
+        Ok(Self {
+            items,
+            notation,
+            integer_digits,
+            fraction_digits: digits(&keys[point..]),
+            shift: nines_after_v(keys.len()),
+            zero_padding_from: position(Zero).filter(|at| *at < point).map(unscaled_digits_before),
+            digits_to_last_zero: keys.iter().rposition(|key| *key == Zero).map_or(0, |at| digits(&keys[..=at])),
+            sign_leads: position(AnchoredSign).is_some_and(|at| unscaled_digits_before(at) < integer_digits),
+            used,
+        })
     }
+}
 
-    fn exponent(&mut self) -> Result<(), ValueError> {
-        if self.has_exponent {
-            return Err(syntax("cannot use \"EEEE\" twice"));
+/// Reports the first pattern that conflicts with an earlier one, or returns the distinct patterns.
+fn check(keys: &[Key]) -> Result<Vec<Key>, ValueError> {
+    let mut earlier = Vec::new();
+    for &key in keys {
+        let follows = |others: &[Key]| others.iter().any(|other| earlier.contains(other));
+        let conflict = if follows(&[Exponent]) {
+            Some(if key == Exponent { r#"cannot use "EEEE" twice"# } else { r#""EEEE" must be the last pattern used"# })
+        } else {
+            CONFLICTS.iter().find(|(later, others, _)| *later == key && follows(others)).map(|(.., message)| *message)
+        };
+        if let Some(message) = conflict {
+            return Err(ValueError::new(SqlState::SYNTAX_ERROR, message));
         }
-        let signs = self.has_sign || self.has_bracket || self.has_minus || self.has_plus;
-        if signs || self.has_blank || self.fill || self.is_roman || self.is_shifted {
+        if key == Exponent && follows(NOT_WITH_EXPONENT) {
             return Err(ValueError::Other {
                 sqlstate: SqlState::SYNTAX_ERROR,
-                message: "\"EEEE\" is incompatible with other formats".to_owned(),
-                detail: Some("\"EEEE\" may only be used together with digit and decimal point patterns.".to_owned()),
+                message: r#""EEEE" is incompatible with other formats"#.to_owned(),
+                detail: Some(r#""EEEE" may only be used together with digit and decimal point patterns."#.to_owned()),
                 hint: None,
             });
         }
-        self.has_exponent = true;
-        Ok(())
+        // `B` counts only ahead of the digits.
+        let is_void = key == Blank && follows(&[Nine, Zero]);
+        if !is_void && !earlier.contains(&key) {
+            earlier.push(key);
+        }
     }
+    Ok(earlier)
 }
 
 /// The template, parsed and checked.
@@ -202,16 +186,5 @@ pub(crate) fn number_template(template: &str) -> Result<Rc<NumberTemplate>, Valu
     thread_local! {
         static CACHE: RefCell<TemplateCache<NumberTemplate>> = const { RefCell::new(TemplateCache::new()) };
     }
-    CACHE.with_borrow_mut(|cache| {
-        cache.find(template, |text| {
-            let nodes = parse(text, KEYWORDS, Kind::Numbers);
-            let mut shape = Shape::default();
-            for node in &nodes {
-                if let Node::Key(keyword, _) = node {
-                    shape.add(keyword.key)?;
-                }
-            }
-            Ok(NumberTemplate { nodes, shape })
-        })
-    })
+    CACHE.with_borrow_mut(|cache| cache.find(template, NumberTemplate::new))
 }

@@ -157,61 +157,40 @@ fn behind_touch(segment: Segment, side: Segment) -> Option<Segment> {
     Some(Segment(segment.1, end))
 }
 
-/// How a side passes the ray from the origin to the right.
-enum Pass {
-    /// Twice how often, by direction; once where an end is on the ray.
-    Crosses(i32),
-    /// The origin is on the side.
-    Touches,
-}
-
-/// Whether a point is within corners, or on a side: the sides then pass the ray to its right more often in one direction.
+/// Whether a point is on a side, or its winding number is not zero.
 fn is_inside(point: Point, corners: &[Point]) -> bool {
-    let mut total = 0;
-    let Some(&last) = corners.last() else { return false };
-    let mut previous = last.minus(point);
-    for corner in corners {
-        let next = corner.minus(point);
-        match pass(next, previous) {
-            Pass::Touches => return true,
-            Pass::Crosses(count) => total += count,
-        }
-        previous = next;
-    }
-    total != 0
+    let mut relative = corners.last().into_iter().chain(corners).map(|corner| corner.minus(point));
+    let Some(first) = relative.next() else { return false };
+    let total = relative.try_fold((first, 0), |(from, total), to| Some((to, total + winding(from, to)?)));
+    total.is_none_or(|(_, total)| total != 0)
 }
 
-fn pass(to: Point, from: Point) -> Pass {
-    let (is_positive, is_negative) = (|number: Real| Real::ZERO.is_below(number), |number: Real| number.is_below(Real::ZERO));
-    if to.y.is_zero() {
-        return match (to.x.is_zero(), is_positive(to.x), from.y.is_zero()) {
-            (true, ..) => Pass::Touches,
-            (_, true, true) if is_positive(from.x) => Pass::Crosses(0),
-            (_, false, true) if is_negative(from.x) => Pass::Crosses(0),
-            (_, _, true) => Pass::Touches,
-            (_, true, false) => Pass::Crosses(if is_negative(from.y) { 1 } else { -1 }),
-            (_, false, false) => Pass::Crosses(0),
-        };
-    }
-    let direction = if is_positive(to.y) { 1 } else { -1 };
-    if from.y.is_zero() {
-        return Pass::Crosses(if is_negative(from.x) { 0 } else { direction });
-    }
-    if is_negative(from.y) == (direction < 0) && is_positive(from.y) == (direction > 0) {
-        return Pass::Crosses(0);
-    }
-    if Real::ZERO.is_at_most(to.x) && is_positive(from.x) {
-        return Pass::Crosses(2 * direction);
-    }
-    if is_negative(to.x) && from.x.is_at_most(Real::ZERO) {
-        return Pass::Crosses(0);
-    }
-    let side = (to.x - from.x) * to.y - (to.y - from.y) * to.x;
-    if side.is_zero() {
-        Pass::Touches
-    } else if direction > 0 && is_positive(side) || direction < 0 && is_negative(side) {
-        Pass::Crosses(0)
-    } else {
-        Pass::Crosses(2 * direction)
-    }
+/// -1, 0 or 1, within the tolerance; `None` for NaN.
+fn sign(number: Real) -> Option<i32> {
+    (!number.0.is_nan()).then(|| if number.is_zero() { 0 } else { number.0.signum() as i32 })
+}
+
+/// What a side adds to twice the winding number of the origin: the change in the sign of y, if that happens to the right of the origin. `None` if the
+/// origin is on the side.
+fn winding(from: Point, to: Point) -> Option<i32> {
+    // A NaN height counts as below the axis at the end of a side, and as across it at the start.
+    let end = sign(to.y).unwrap_or(-1);
+    let start = sign(from.y).unwrap_or(if end > 0 { -1 } else { 1 });
+    let (from_x, to_x) = (sign(from.x), sign(to.x));
+    let is_right = match (start, end) {
+        (_, 0) if to_x == Some(0) => return None,
+        (0, 0) => return (from_x == to_x.or(Some(-1))).then_some(0),
+        (_, 0) => to_x == Some(1),
+        (0, _) => from_x != Some(-1),
+        _ if start == end => false,
+        _ => match (from_x, to_x) {
+            (Some(1), Some(0 | 1)) => true,
+            (Some(-1 | 0), Some(-1)) => false,
+            _ => match sign((to.x - from.x) * to.y - (to.y - from.y) * to.x) {
+                Some(0) => return None,
+                turn => turn != Some(end),
+            },
+        },
+    };
+    Some(if is_right { end - start } else { 0 })
 }

@@ -3,59 +3,47 @@
 use common::sqlstate::SqlState;
 
 use crate::error::ValueError;
-use crate::text::whitespace::is_space;
+use crate::text::whitespace::{is_space, trim};
 
 const SYMBOL: &str = "$";
 /// Digits behind the point.
 const FRACTION: usize = 2;
 
-/// Reads an amount: a number with its sign, the currency's symbol, separators of thousands and parentheses wherever they may stand.
+/// Reads an amount: a prefix with the sign and the currency symbol, a number in which commas are ignored, and a suffix that may hold the sign too.
 pub fn parse(text: &str) -> Result<i64, ValueError> {
     let overflow = || ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("value \"{text}\" is out of range for type money"));
-    let trim = |text: &'_ str| text.trim_start_matches(|c: char| c.is_ascii() && is_space(c as u8)).len();
-    let behind = |rest: &'_ str| rest.len() - trim(rest);
-    let mut rest = text;
-    let mut is_negative = false;
-    rest = &rest[behind(rest)..];
-    rest = rest.strip_prefix(SYMBOL).unwrap_or(rest);
-    rest = &rest[behind(rest)..];
-    if let Some(unsigned) = rest.strip_prefix(['-', '(']) {
-        (rest, is_negative) = (unsigned, true);
-    } else {
-        rest = rest.strip_prefix('+').unwrap_or(rest);
+    let signed = after_symbol(text);
+    let (cents, suffix) = leading_cents(after_symbol(signed.strip_prefix(['+', '-', '(']).unwrap_or(signed)));
+    let negative = 0_i64.checked_sub_unsigned(cents).ok_or_else(overflow)?;
+    if !suffix.bytes().all(|byte| b"+-)$".contains(&byte) || is_space(byte)) {
+        return Err(ValueError::syntax("money", text));
     }
-    rest = &rest[behind(rest)..];
-    rest = rest.strip_prefix(SYMBOL).unwrap_or(rest);
-    rest = &rest[behind(rest)..];
-    // Counted below zero, where there is one value more.
-    let (mut value, mut decimals, mut has_point) = (0_i64, 0, false);
-    while let Some(byte) = rest.bytes().next() {
-        match byte {
-            b'0'..=b'9' if !has_point || decimals < FRACTION => {
-                value = value.checked_mul(10).and_then(|v| v.checked_sub(i64::from(byte - b'0'))).ok_or_else(overflow)?;
-                decimals += usize::from(has_point);
-            }
-            b'.' if !has_point => has_point = true,
-            b',' => {}
-            _ => break,
-        }
-        rest = &rest[1..];
-    }
-    if matches!(rest.bytes().next(), Some(b'5'..=b'9')) {
-        value = value.checked_sub(1).ok_or_else(overflow)?;
-    }
-    for _ in decimals..FRACTION {
-        value = value.checked_mul(10).ok_or_else(overflow)?;
-    }
-    for c in rest.trim_start_matches(|c: char| c.is_ascii_digit()).chars() {
-        match c {
-            '-' => is_negative = true,
-            ')' | '+' | '$' => {}
-            c if c.is_ascii() && is_space(c as u8) => {}
-            _ => return Err(ValueError::syntax("money", text)),
+    if signed.starts_with(['-', '(']) || suffix.contains('-') { Ok(negative) } else { negative.checked_neg().ok_or_else(overflow) }
+}
+
+/// The text after an optional currency symbol and the whitespace around it.
+fn after_symbol(text: &str) -> &str {
+    let text = trim(text);
+    trim(text.strip_prefix(SYMBOL).unwrap_or(text))
+}
+
+/// The number at the start of a text in cents, rounded half up and saturating, and the rest.
+fn leading_cents(text: &str) -> (u64, &str) {
+    let (whole, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != ',').unwrap_or(text.len()));
+    let mut fraction = [b'0'; FRACTION];
+    let mut rest = match rest.strip_prefix('.') {
+        Some(rest) => rest.trim_start_matches(','),
+        None => rest,
+    };
+    for place in &mut fraction {
+        if let Some(digit @ b'0'..=b'9') = rest.bytes().next() {
+            (*place, rest) = (digit, rest[1..].trim_start_matches(','));
         }
     }
-    if is_negative { Ok(value) } else { value.checked_neg().ok_or_else(overflow) }
+    let digits = whole.bytes().filter(u8::is_ascii_digit).chain(fraction);
+    let cents = digits.fold(0_u64, |sum, digit| sum.saturating_mul(10).saturating_add(u64::from(digit - b'0')));
+    let rounds_up = rest.starts_with(['5', '6', '7', '8', '9']);
+    (cents.saturating_add(u64::from(rounds_up)), rest.trim_start_matches(|c: char| c.is_ascii_digit()))
 }
 
 /// Appends the text of an amount.

@@ -3,8 +3,10 @@
 use bigdecimal::{BigDecimal, RoundingMode, Signed, ToPrimitive};
 use common::numeric::Numeric;
 use common::sqlstate::SqlState;
+use num_bigint::BigInt;
 
 use crate::error::ValueError;
+use crate::numeric::decimal::divide_rounded;
 use crate::numeric::input::parse_numeric;
 use crate::text::whitespace::is_space;
 
@@ -15,42 +17,20 @@ const PER_UNIT_MAX: u64 = 10 * 1024;
 
 /// `pg_size_pretty(bigint)`.
 pub fn pretty(size: i64) -> String {
-    let mut size = i128::from(size);
-    let mut unit = 0;
-    // The last bit of a larger unit is kept until the end, for rounding.
-    let mut halves = false;
-    loop {
-        let limit = if halves { 2 * PER_UNIT_MAX - 1 } else { PER_UNIT_MAX };
-        if unit == UNITS.len() - 1 || size.unsigned_abs() < u128::from(limit) {
-            let shown = if halves { (size + size.signum()) / 2 } else { size };
-            return format!("{shown} {}", UNITS[unit]);
-        }
-        size /= if halves { 1024 } else { 512 };
-        halves = true;
-        unit += 1;
-    }
+    pretty_numeric(&Numeric::from(size))
 }
 
-/// `pg_size_pretty(numeric)`.
+/// `pg_size_pretty(numeric)`: in the smallest unit of which it has fewer than 10240, rounded half away from zero. Bytes are not rounded.
 pub fn pretty_numeric(size: &Numeric) -> String {
-    let Numeric::Finite(size) = size else { return format!("{size} {}", UNITS[UNITS.len() - 1]) };
-    let mut size = size.clone();
-    let mut unit = 0;
-    let mut halves = false;
-    loop {
-        let limit = BigDecimal::from(if halves { 2 * PER_UNIT_MAX - 1 } else { PER_UNIT_MAX });
-        if unit == UNITS.len() - 1 || size.abs() < limit {
-            let shown = if halves { whole((&size + size.signum()) / 2) } else { size };
-            return format!("{} {}", Numeric::finite(shown), UNITS[unit]);
-        }
-        size = whole(size / if halves { 1024 } else { 512 });
-        halves = true;
-        unit += 1;
+    const LARGEST: usize = UNITS.len() - 1;
+    let Numeric::Finite(value) = size else { return format!("{size} {}", UNITS[LARGEST]) };
+    if value.abs() < PER_UNIT_MAX {
+        return format!("{size} {}", UNITS[0]);
     }
-}
-
-fn whole(value: BigDecimal) -> BigDecimal {
-    value.with_scale_round(0, RoundingMode::Down)
+    let (bytes, _) = value.with_scale(0).into_bigint_and_scale();
+    let count = |unit: usize| divide_rounded(&bytes, &BigInt::from(1_u64 << (10 * unit)));
+    let unit = (1..LARGEST).find(|unit| count(*unit).abs() < BigInt::from(PER_UNIT_MAX)).unwrap_or(LARGEST);
+    format!("{} {}", count(unit), UNITS[unit])
 }
 
 /// `pg_size_bytes`.

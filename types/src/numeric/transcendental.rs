@@ -12,7 +12,7 @@ use num_traits::{One, Signed, ToPrimitive, Zero};
 use crate::error::ValueError;
 use crate::numeric::decimal::{
     MAX_RESULT_SCALE, MIN_SIGNIFICANT_DIGITS, WHOLE_DIGITS_MAX, digit_count, divide_rounded, estimate, finite, overflow, parts,
-    power_of_ten, quotient, rescaled, signum, step_on, to_base_10000,
+    power_of_ten, quotient, rescaled, signum, step_on, to_base_10000, whole_digits,
 };
 
 /// Bits that are computed and not shown.
@@ -171,9 +171,8 @@ pub fn sqrt(a: &Numeric) -> Result<Numeric, ValueError> {
         Numeric::NegativeInfinity => return Ok(Numeric::NaN),
     };
     let (unscaled, scale) = parts(value);
-    let weight = to_base_10000(value).weight;
-    // C's division cuts towards zero.
-    let root_weight = (weight + 1) * 4 / 2 - 1;
+    // Each group of four digits before the point gives the root two.
+    let root_weight = 2 * to_base_10000(value).weight + 1;
     let result_scale = (MIN_SIGNIFICANT_DIGITS - root_weight).max(scale).clamp(0, MAX_RESULT_SCALE);
     // One digit more tells which way to round: the root of what is no square is never exactly half.
     let shift = 2 * (result_scale + 1) - scale;
@@ -202,28 +201,19 @@ fn exp_at(value: &BigDecimal, exponent: f64, scale: i64) -> Result<Numeric, Valu
     finite(Fixed::of(value, bits_for(scale + whole)).exp().to_decimal(scale), scale)
 }
 
-/// The decimal weight of a logarithm, estimated as PostgreSQL does; it decides about the digits that are shown.
-fn ln_weight(value: &BigDecimal) -> i64 {
-    let form = to_base_10000(value);
-    let log10_to_i64 = |x: f64| x.log10() as i64;
-    let near_one = *value >= BigDecimal::new(BigInt::from(9), 1) && *value <= BigDecimal::new(BigInt::from(11), 1);
-    if near_one {
-        let rest = to_base_10000(&(value - BigDecimal::one()));
-        return match rest.digits.first() {
-            Some(first) => rest.weight * 4 + log10_to_i64(f64::from(*first)),
-            None => 0,
-        };
+/// The order of magnitude of a positive number's natural logarithm. It determines the scale of results, so it is part of their definition:
+///
+/// - within 0.1 of 1, where ln x is about x - 1, the exponent of that difference in scientific notation;
+/// - elsewhere log10 |ln x|, rounded towards zero, with x truncated after its second group of four digits (groups are aligned at the point).
+fn ln_magnitude(value: &BigDecimal) -> i64 {
+    let exponent = |of: &BigDecimal| if of.is_zero() { 0 } else { whole_digits(of) - 1 };
+    let distance = (value - BigDecimal::one()).abs();
+    if distance <= BigDecimal::new(BigInt::one(), 1) {
+        return exponent(&distance);
     }
-    let mut places = form.weight * 4;
-    let digits = match form.digits.as_slice() {
-        [] => return 0,
-        [one] => f64::from(*one),
-        [first, second, ..] => {
-            places -= 4;
-            f64::from(*first) * 10_000.0 + f64::from(*second)
-        }
-    };
-    log10_to_i64((digits.ln() + places as f64 * std::f64::consts::LN_10).abs())
+    let scale = 4 - 4 * exponent(value).div_euclid(4);
+    let (leading, _) = value.with_scale(scale).into_bigint_and_scale();
+    ((log10_of(leading.magnitude()) - scale as f64) / LOG10_E).abs().log10() as i64
 }
 
 fn positive(a: &Numeric) -> Result<(), ValueError> {
@@ -239,7 +229,7 @@ fn positive(a: &Numeric) -> Result<(), ValueError> {
 pub fn ln(a: &Numeric) -> Result<Numeric, ValueError> {
     positive(a)?;
     let Numeric::Finite(value) = a else { return Ok(a.clone()) };
-    let scale = (MIN_SIGNIFICANT_DIGITS - ln_weight(value)).max(value.fractional_digit_count()).clamp(0, MAX_RESULT_SCALE);
+    let scale = (MIN_SIGNIFICANT_DIGITS - ln_magnitude(value)).max(value.fractional_digit_count()).clamp(0, MAX_RESULT_SCALE);
     finite(fixed_ln(value, scale).to_decimal(scale), scale)
 }
 
@@ -272,7 +262,7 @@ pub fn log(base: &Numeric, a: &Numeric) -> Result<Numeric, ValueError> {
         (Numeric::Infinity, _) => return Ok(Numeric::zero()),
         _ => return Ok(Numeric::Infinity),
     };
-    let (base_weight, weight) = (ln_weight(x), ln_weight(y));
+    let (base_weight, weight) = (ln_magnitude(x), ln_magnitude(y));
     let scale = (MIN_SIGNIFICANT_DIGITS - (weight - base_weight))
         .max(x.fractional_digit_count())
         .max(y.fractional_digit_count())
@@ -451,7 +441,7 @@ fn log10_of(value: &BigUint) -> f64 {
 
 fn real_pow(base: &BigDecimal, exponent: &BigDecimal) -> Result<Numeric, ValueError> {
     // PostgreSQL's estimate keeps 8 digits; the scale of the result follows from it.
-    let places = (8 - ln_weight(base)).max(0);
+    let places = (8 - ln_magnitude(base)).max(0);
     let logarithm = BigDecimal::new(fixed_ln(base, places).to_decimal(places), places);
     let (product, product_scale) = parts(&(logarithm * exponent));
     let approximate = estimate(&BigDecimal::new(rescaled(product, product_scale, places), places));
@@ -464,7 +454,7 @@ fn real_pow(base: &BigDecimal, exponent: &BigDecimal) -> Result<Numeric, ValueEr
         .max(exponent.fractional_digit_count())
         .clamp(0, MAX_RESULT_SCALE);
     // The error of the logarithm grows with the exponent.
-    let exponent_digits = crate::numeric::decimal::whole_digits(exponent).max(0);
+    let exponent_digits = whole_digits(exponent).max(0);
     let precision = scale + weight.max(0) + exponent_digits + 8;
     let logarithm = fixed_ln(base, precision);
     let product = logarithm.times(&Fixed::of(exponent, logarithm.bits));

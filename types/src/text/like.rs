@@ -1,5 +1,7 @@
 //! LIKE, ILIKE, and SIMILAR TO's patterns as regular expressions.
 
+use std::iter::Peekable;
+
 use common::interrupt;
 use common::sqlstate::SqlState;
 
@@ -149,58 +151,50 @@ pub fn like_escape_bytes(pattern: &[u8], escape: &[u8]) -> Result<Vec<u8>, Value
     Ok(out)
 }
 
-/// The regular expression of a SIMILAR TO pattern, as PostgreSQL writes it.
+/// A character of a SIMILAR TO pattern.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unit {
+    Plain(char),
+    Escaped(char),
+}
+
+/// The regular expression of a SIMILAR TO pattern, in the spelling that `similar_to_escape` returns.
 pub fn similar_to_regexp(pattern: &str, escape: &str) -> Result<String, ValueError> {
-    let escape = escape_character(escape)?;
+    let (escape, mut chars) = (escape_character(escape)?, pattern.chars());
+    let next = || chars.next().and_then(|c| if Some(c) == escape { chars.next().map(Unit::Escaped) } else { Some(Unit::Plain(c)) });
+    let mut units = std::iter::from_fn(next).peekable();
+    // Escaped double quotes divide the pattern into three: the first part is not greedy, and the second is captured.
+    let mut dividers = ["){1,1}?(", "){1,1}(?:"].into_iter();
     let mut out = String::from("^(?:");
-    let (mut escaped, mut separators) = (false, 0);
-    // How deep in brackets, and how far: a closing bracket right behind the opening one (1) or its caret (2) is a plain character.
-    let (mut brackets, mut inside) = (0_u32, 0_u8);
-    for c in pattern.chars() {
-        if escaped {
-            escaped = false;
-            if c == '"' && brackets == 0 {
-                separators += 1;
-                // What stands before the first is not greedy, what stands between is captured.
-                out.push_str(match separators {
-                    1 => "){1,1}?(",
-                    2 => "){1,1}(?:",
-                    _ => {
-                        let message = "SQL regular expression may not contain more than two escape-double-quote separators";
-                        return Err(ValueError::new(SqlState::parse("2200C"), message));
-                    }
-                });
-            } else {
-                out.extend(['\\', c]);
-                inside = 3;
-            }
-        } else if Some(c) == escape {
-            escaped = true;
-        } else if brackets > 0 {
-            if c == '\\' {
-                out.push('\\');
-            }
-            out.push(c);
-            match c {
-                ']' if inside > 2 => brackets -= 1,
-                '[' => brackets += 1,
-                _ => {}
-            }
-            inside = if c == '^' { inside.saturating_add(1) } else { 3 };
-        } else {
-            match c {
-                '[' => {
-                    out.push('[');
-                    (brackets, inside) = (1, 1);
-                }
-                '%' => out.push_str(".*"),
-                '_' => out.push('.'),
-                '(' => out.push_str("(?:"),
-                '\\' | '.' | '^' | '$' => out.extend(['\\', c]),
-                other => out.push(other),
+    while let Some(unit) = units.next() {
+        match unit {
+            Unit::Escaped('"') => out.push_str(dividers.next().ok_or_else(|| {
+                let message = "SQL regular expression may not contain more than two escape-double-quote separators";
+                ValueError::new(SqlState::parse("2200C"), message)
+            })?),
+            Unit::Escaped(c) | Unit::Plain(c @ ('\\' | '.' | '^' | '$')) => out.extend(['\\', c]),
+            Unit::Plain('%') => out.push_str(".*"),
+            Unit::Plain('_') => out.push('.'),
+            Unit::Plain('(') => out.push_str("(?:"),
+            Unit::Plain('[') => copy_bracket_expression(&mut units, &mut out),
+            Unit::Plain(c) => out.push(c),
+        }
+    }
+    Ok(out + ")$")
+}
+
+/// Copies a bracket expression whose `[` has been read. Nothing in it is a wildcard, and a `]` at its start is a member.
+fn copy_bracket_expression(units: &mut Peekable<impl Iterator<Item = Unit>>, out: &mut String) {
+    out.push('[');
+    out.extend(['^', ']'].into_iter().filter(|c| units.next_if_eq(&Unit::Plain(*c)).is_some()));
+    let mut depth = 1_usize;
+    while let Some(unit) = units.next_if(|_| depth > 0) {
+        match unit {
+            Unit::Escaped(c) | Unit::Plain(c @ '\\') => out.extend(['\\', c]),
+            Unit::Plain(c) => {
+                depth = depth + usize::from(c == '[') - usize::from(c == ']');
+                out.push(c);
             }
         }
     }
-    out.push_str(")$");
-    Ok(out)
 }

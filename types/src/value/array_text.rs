@@ -1,7 +1,9 @@
 //! Reading arrays: `{a,"b c",NULL}`, `{{1,2},{3,4}}`, `[0:1]={5,6}`.
 //!
-//! The structure is checked first, character by character in the states that PostgreSQL knows, and the elements' texts are collected; then
-//! the elements are read.
+//! The whole structure is parsed before any element is converted, so a malformed literal is reported ahead of a bad element.
+
+use std::iter::Peekable;
+use std::str::Chars;
 
 use common::array::{Array, DIMENSIONS_MAX, Dimension};
 use common::datum::Datum;
@@ -79,10 +81,16 @@ impl Reader<'_> {
             }
         }
         let braces = &self.text[self.at..];
-        let mut contents = Contents::new(braces, char::from(self.delimiter), self.nulls);
-        self.at += contents.read(braces)?;
-        self.skip_space();
-        if self.at < self.text.len() {
+        let mut contents = Contents {
+            text: braces,
+            chars: braces.chars().peekable(),
+            delimiter: char::from(self.delimiter),
+            nulls: self.nulls,
+            lengths: [None; DIMENSIONS_MAX],
+            elements: Vec::new(),
+        };
+        contents.list(0)?;
+        if contents.peek_past_whitespace().is_some() {
             return Err(malformed(braces, "Junk after closing right brace."));
         }
         let found = contents.dimensions();
@@ -144,181 +152,108 @@ impl Reader<'_> {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
-    NoLevel,
-    LevelStarted,
-    ElementStarted,
-    QuotedStarted,
-    QuotedCompleted,
-    ElementDelimited,
-    LevelCompleted,
-    LevelDelimited,
-}
-
-/// What stands between the outer braces.
+/// A recursive descent parser of the braces and what is in them.
 struct Contents<'a> {
-    /// The whole literal, for messages.
+    /// The literal from the first brace on, for messages.
     text: &'a str,
+    chars: Peekable<Chars<'a>>,
     delimiter: char,
     nulls: bool,
-    state: State,
-    /// How many braces are open.
-    level: usize,
-    /// How many items the open braces of each level hold so far, and how many the last closed ones held.
-    counts: [i32; DIMENSIONS_MAX],
-    closed: [i32; DIMENSIONS_MAX],
-    depth: usize,
-    element: String,
-    /// The element's length without blanks at its end that do not count.
-    kept: usize,
-    /// The element has a quote or an escape, so that it is no NULL.
-    literal: bool,
+    /// The length that all lists at each depth have.
+    lengths: [Option<i32>; DIMENSIONS_MAX],
     elements: Vec<Option<String>>,
 }
 
-impl<'a> Contents<'a> {
-    fn new(text: &'a str, delimiter: char, nulls: bool) -> Self {
-        Self {
-            text,
-            delimiter,
-            nulls,
-            state: State::NoLevel,
-            level: 0,
-            counts: [1; DIMENSIONS_MAX],
-            closed: [0; DIMENSIONS_MAX],
-            depth: 0,
-            element: String::new(),
-            kept: 0,
-            literal: false,
-            elements: Vec::new(),
-        }
-    }
+fn is_whitespace(c: char) -> bool {
+    c.is_ascii() && is_space(c as u8)
+}
 
+impl Contents<'_> {
     fn dimensions(&self) -> Vec<Dimension> {
-        if self.elements.is_empty() {
-            return Vec::new();
+        self.lengths.iter().flatten().map(|&length| Dimension { length, lower: 1 }).collect()
+    }
+
+    fn peek_past_whitespace(&mut self) -> Option<char> {
+        while self.chars.next_if(|c| is_whitespace(*c)).is_some() {}
+        self.chars.peek().copied()
+    }
+
+    fn is_structural(&self, c: char) -> bool {
+        matches!(c, '{' | '}') || c == self.delimiter
+    }
+
+    fn unexpected(&self, found: Option<char>) -> ValueError {
+        match found {
+            None => malformed(self.text, "Unexpected end of input."),
+            Some(c) if c == '\\' || self.is_structural(c) => malformed(self.text, format!("Unexpected \"{c}\" character.")),
+            Some(_) => malformed(self.text, "Unexpected array element."),
         }
-        self.closed[..self.depth].iter().map(|length| Dimension { length: *length, lower: 1 }).collect()
     }
 
-    fn unexpected(&self, c: char) -> ValueError {
-        malformed(self.text, format!("Unexpected \"{c}\" character."))
-    }
-
-    /// Reads until the outermost brace closes; answers how many bytes were read.
-    fn read(&mut self, input: &str) -> Result<usize, ValueError> {
-        let mut chars = input.char_indices();
-        while let Some((at, c)) = chars.next() {
-            let quoted = self.state == State::QuotedStarted;
-            match c {
-                '\\' => {
-                    self.begin_element(self.unexpected(c))?;
-                    let escaped = chars.next().ok_or_else(|| malformed(self.text, "Unexpected end of input."))?.1;
-                    self.literal = true;
-                    self.keep(escaped);
-                }
-                '"' => self.quote()?,
-                _ if quoted => self.keep(c),
-                '{' => self.open()?,
-                '}' => {
-                    self.close()?;
-                    if self.level == 0 {
-                        return Ok(at + 1);
-                    }
-                }
-                _ if c == self.delimiter => self.delimit()?,
-                c if c.is_ascii() && is_space(c as u8) => {
-                    if self.state == State::ElementStarted {
-                        self.element.push(c);
-                    }
-                }
-                c => {
-                    self.begin_element(malformed(self.text, "Unexpected array element."))?;
-                    self.keep(c);
-                }
+    /// Reads a list, from its opening brace on. Its items are all lists or all elements, and only the outermost list can be empty.
+    fn list(&mut self, depth: usize) -> Result<(), ValueError> {
+        if depth == DIMENSIONS_MAX {
+            return Err(too_many_dimensions(depth + 1));
+        }
+        self.chars.next();
+        let is_nested = self.peek_past_whitespace() == Some('{');
+        if depth == 0 && self.chars.next_if_eq(&'}').is_some() {
+            return Ok(());
+        }
+        let mut length = 0_i32;
+        loop {
+            match self.peek_past_whitespace() {
+                Some('{') if is_nested => self.list(depth + 1)?,
+                Some('"') if !is_nested => self.quoted_element()?,
+                Some(c) if !is_nested && !self.is_structural(c) => self.bare_element()?,
+                other => return Err(self.unexpected(other)),
+            }
+            length = length.saturating_add(1);
+            self.peek_past_whitespace();
+            match self.chars.next() {
+                Some('}') => break,
+                Some(c) if c == self.delimiter => {}
+                other => return Err(self.unexpected(other)),
             }
         }
-        Err(malformed(self.text, "Unexpected end of input."))
-    }
-
-    fn keep(&mut self, c: char) {
-        self.element.push(c);
-        self.kept = self.element.len();
-    }
-
-    fn begin_element(&mut self, otherwise: ValueError) -> Result<(), ValueError> {
-        match self.state {
-            State::QuotedStarted => Ok(()),
-            State::LevelStarted | State::ElementStarted | State::ElementDelimited => {
-                self.state = State::ElementStarted;
-                Ok(())
-            }
-            _ => Err(otherwise),
-        }
-    }
-
-    fn quote(&mut self) -> Result<(), ValueError> {
-        self.state = match self.state {
-            State::QuotedStarted => State::QuotedCompleted,
-            State::LevelStarted | State::ElementDelimited => State::QuotedStarted,
-            _ => return Err(malformed(self.text, "Unexpected array element.")),
-        };
-        self.literal = true;
-        Ok(())
-    }
-
-    fn open(&mut self) -> Result<(), ValueError> {
-        if !matches!(self.state, State::NoLevel | State::LevelStarted | State::LevelDelimited) {
-            return Err(self.unexpected('{'));
-        }
-        self.state = State::LevelStarted;
-        if self.level >= DIMENSIONS_MAX {
-            return Err(too_many_dimensions(self.level + 1));
-        }
-        self.level += 1;
-        self.depth = self.depth.max(self.level);
-        Ok(())
-    }
-
-    fn close(&mut self) -> Result<(), ValueError> {
-        match self.state {
-            State::ElementStarted | State::QuotedCompleted => self.end_element(),
-            State::LevelCompleted => {}
-            State::LevelStarted if self.level == 1 => {}
-            _ => return Err(self.unexpected('}')),
-        }
-        self.state = State::LevelCompleted;
-        self.level -= 1;
-        let (count, before) = (&mut self.counts[self.level], &mut self.closed[self.level]);
-        if *before != 0 && count != before {
+        if *self.lengths[depth].get_or_insert(length) != length {
             return Err(malformed(self.text, "Multidimensional arrays must have sub-arrays with matching dimensions."));
         }
-        *before = *count;
-        *count = 1;
         Ok(())
     }
 
-    fn delimit(&mut self) -> Result<(), ValueError> {
-        self.state = match self.state {
-            State::ElementStarted | State::QuotedCompleted => {
-                self.end_element();
-                State::ElementDelimited
+    fn required(&mut self) -> Result<char, ValueError> {
+        self.chars.next().ok_or_else(|| self.unexpected(None))
+    }
+
+    fn quoted_element(&mut self) -> Result<(), ValueError> {
+        self.chars.next();
+        let mut element = String::new();
+        loop {
+            match self.required()? {
+                '"' => break,
+                '\\' => element.push(self.required()?),
+                c => element.push(c),
             }
-            State::LevelCompleted => State::LevelDelimited,
-            _ => return Err(self.unexpected(self.delimiter)),
-        };
-        let count = &mut self.counts[self.level - 1];
-        *count = count.saturating_add(1);
+        }
+        self.elements.push(Some(element));
         Ok(())
     }
 
-    fn end_element(&mut self) {
-        let mut element = std::mem::take(&mut self.element);
-        element.truncate(self.kept);
-        let is_null = self.nulls && !self.literal && element.eq_ignore_ascii_case("null");
+    /// Trailing whitespace is dropped unless it is escaped, and `NULL` with an escape in it is a text.
+    fn bare_element(&mut self) -> Result<(), ValueError> {
+        let (mut element, mut escaped_until, delimiter) = (String::new(), 0, self.delimiter);
+        while let Some(c) = self.chars.next_if(|c| !matches!(c, '{' | '}' | '"') && *c != delimiter) {
+            if c == '\\' {
+                element.push(self.required()?);
+                escaped_until = element.len();
+            } else {
+                element.push(c);
+            }
+        }
+        element.truncate(element.trim_end_matches(is_whitespace).len().max(escaped_until));
+        let is_null = self.nulls && escaped_until == 0 && element.eq_ignore_ascii_case("null");
         self.elements.push((!is_null).then_some(element));
-        self.kept = 0;
-        self.literal = false;
+        Ok(())
     }
 }
