@@ -5,7 +5,7 @@
 //! - [`signatures`]: the functions, operators, casts and aggregates of PostgreSQL's own catalogs.
 //! - [`generate`]: the statements, by kinds: calls, casts, aggregates, templates, queries, errors.
 //! - [`pipeline`]: sends many statements at once and keeps everything that comes back.
-//! - [`known`]: the file of differences that have a name. [`report`]: the table of docs/compatibility.md.
+//! - [`known`], [`tolerance`]: the accepted differences, and how far results may deviate. [`report`]: the table of docs/compatibility.md.
 //!
 //! The data lie in `tests/differential/`: `functions.txt` (what is called, by section of the manual), `values.txt`, `arguments.txt`, `tables.sql`,
 //! `known.txt`.
@@ -18,6 +18,7 @@ pub mod random;
 pub mod report;
 pub mod signatures;
 pub mod statement;
+pub mod tolerance;
 pub mod values;
 
 /// The text of a file of `tests/differential/`.

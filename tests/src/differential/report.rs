@@ -7,6 +7,7 @@ use super::known::Known;
 use super::pipeline::Outcome;
 use super::signatures::Signatures;
 use super::statement::{Protocol, Statement};
+use super::tolerance::Answers;
 use crate::client::Client;
 
 const NOT_SUPPORTED: &str = "0A000";
@@ -26,6 +27,8 @@ pub struct Difference {
     pub partita: String,
     /// Partita says that it cannot do this.
     pub refused: bool,
+    /// The answers in full; `postgresql` and `partita` are abbreviated.
+    pub answers: Answers,
 }
 
 /// A line of the table.
@@ -64,9 +67,11 @@ impl Report {
         let code = |outcome: &Outcome| outcome.error.as_ref().map(|error| error.code.clone());
         let refused = code(partita).as_deref() == Some(NOT_SUPPORTED) && code(postgresql).as_deref() != Some(NOT_SUPPORTED);
         *(if refused { &mut count.refused } else { &mut count.different }) += 1;
-        let (feature, statement_shown) = (statement.feature.clone(), statement.shown() + extent(&expected, &found));
+        let (feature, statement_shown) = (statement.feature.clone(), statement.shown());
         let (postgresql, partita) = (shown(&expected), shown(&found));
-        self.differences.push(Difference { feature, statement: statement_shown, postgresql, partita, refused });
+        let answers =
+            Answers { postgresql: expected, partita: found, binary: statement.protocol == Protocol::Binary, ordered: statement.ordered };
+        self.differences.push(Difference { feature, statement: statement_shown, postgresql, partita, refused, answers });
     }
 
     /// The differences that no cause names.
@@ -76,7 +81,7 @@ impl Report {
 
     /// The part of docs/compatibility.md.
     pub fn markdown(&self, known: &Known, signatures: &Signatures) -> String {
-        let mut out = format!("{BEGIN}\n\n| feature | statements | equal | different | refused |\n| --- | ---: | ---: | ---: | ---: |\n");
+        let mut out = format!("{BEGIN}\n\n| Feature | Statements | Equal | Different | Refused |\n| --- | ---: | ---: | ---: | ---: |\n");
         let mut sum = Count::default();
         for (feature, count) in self.in_order() {
             line(&mut out, feature, count);
@@ -90,19 +95,19 @@ impl Report {
         for cause in self.differences.iter().filter_map(|difference| known.cause_of(difference)) {
             by_cause[cause] += 1;
         }
-        out.push_str("\nThe differences by cause, with how many statements show each (0: only those of other seeds):\n\n");
+        out.push_str("\nThe causes follow. A count of 0 means that only other seeds show the difference.\n\n| Cause | Statements |\n| --- | ---: |\n");
         let mut causes: Vec<(usize, &str)> =
             by_cause.into_iter().zip(&known.0).map(|(count, cause)| (count, cause.title.as_str())).collect();
         causes.sort_by(|a, b| b.0.cmp(&a.0).then(a.1.cmp(b.1)));
         for (count, title) in causes {
-            _ = writeln!(out, "- {title} ({count})");
+            _ = writeln!(out, "| {title} | {count} |");
         }
-        out.push_str("\nFunctions of the manual's chapter 9 that the statements do not call:\n\n");
+        out.push_str("\nThe statements do not call these functions from chapter 9 of PostgreSQL's manual:\n\n");
         for (reason, names) in &signatures.left_out {
             let names: Vec<String> = names.iter().flat_map(|line| line.split(' ')).map(|name| format!("`{name}`")).collect();
             _ = writeln!(out, "- {reason}: {}", names.join(", "));
         }
-        out.push_str("- XML, text search, large objects, and the administration of a server\n");
+        out.push_str("- Functions for XML, text search, large objects and server administration\n");
         _ = write!(out, "\n{END}");
         out
     }
@@ -210,25 +215,5 @@ fn cell_shown(cell: &[u8]) -> String {
     match std::str::from_utf8(cell) {
         Ok(text) if !text.contains(|c: char| c.is_control()) => text.to_owned(),
         _ => cell.escape_ascii().to_string(),
-    }
-}
-
-/// A remark on answers that differ in one small way alone, so that a cause can name just these.
-fn extent(expected: &Outcome, found: &Outcome) -> &'static str {
-    let are_equal_after = |change: fn(&mut Outcome)| {
-        let mut both = [expected.clone(), found.clone()];
-        both.iter_mut().for_each(change);
-        both[0] == both[1]
-    };
-    let unsigned_nans = |outcome: &mut Outcome| {
-        let values = outcome.rows.iter_mut().flatten().flatten();
-        values.filter(|value| matches!(value[..], [0xff, 0xf8, 0, 0, 0, 0, 0, 0] | [0xff, 0xc0, 0, 0])).for_each(|nan| nan[0] = 0x7f);
-    };
-    if are_equal_after(|outcome| outcome.columns.iter_mut().flatten().for_each(|column| column.typmod = -1)) {
-        ", in modifiers alone"
-    } else if are_equal_after(unsigned_nans) {
-        ", in the sign of NaN alone"
-    } else {
-        ""
     }
 }
