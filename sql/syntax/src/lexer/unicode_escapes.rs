@@ -14,7 +14,7 @@ pub(crate) fn normalise(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result
     while at < tokens.len() {
         if let Some((text, is_name)) = escaped(tokens, at) {
             let (escape, end) = escape_clause(tokens, at + 3, source)?.unwrap_or(('\\', at + 3));
-            let span = tokens[at].span;
+            let span = tokens[at].span.union(&tokens[end - 1].span);
             let text = decoded(&text, escape).map_err(|(report, chars)| match position_of(span.start, source) {
                 Some(begins) => report.at(begins + 3 + chars),
                 None => report,

@@ -211,3 +211,11 @@ fn split_values_in_a_storage_parameter_are_expressions() {
     let splits = parse_splits("(1_000, 1 ISNULL)").unwrap();
     assert_eq!(splits[0].iter().map(|split| split.value.to_string()).collect::<Vec<_>>(), ["1000", "1 IS NULL"]);
 }
+
+/// The statements of a function's body are parsed again from their own texts.
+#[test]
+fn the_text_of_a_statement_includes_a_final_unicode_string() {
+    for text in ["SELECT U&'\\0061'", "SELECT U&'!0061' UESCAPE '!'", "SELECT U&'a'\n'b'", "SELECT 1 AS U&\"a\""] {
+        assert_eq!(parse_statements(text).unwrap()[0].text(), text);
+    }
+}
