@@ -11,20 +11,28 @@
 //! - `\position` in place of a statement gives the place in the text that the last error named.
 //! - `onlyif partita` and `skipif partita` (or `postgresql`) before a record: for what one of the two has alone.
 //! - A line `# no dump: REASON` exempts the file from being dumped and restored after it has run ([`dump`]).
+//! - A line `# not repeated: REASON` exempts the next query from being repeated in other contexts.
+//!
+//! On PostgreSQL, and on Partita with one worker, each query is repeated inside a cursor, a view, a function and CREATE TABLE AS (`contexts`).
 //!
 //! Files are written with `UPDATE=1`: then PostgreSQL's answers are put into them.
 
 mod column_kind;
+mod contexts;
 pub mod dump;
+mod known_failures;
 mod update;
 
 use std::path::Path;
+use std::sync::{Arc, Mutex};
 
 use sqllogictest::{DB, DBOutput, Record, Runner};
 
 pub use self::column_kind::ColumnKind;
+use self::contexts::Repetitions;
+use self::known_failures::KnownFailures;
 pub use self::update::update_file;
-use crate::client::{Address, Answer, Client, ClientError};
+use crate::client::{Address, Answer, Client, ClientError, Report};
 use crate::partita_clauses::{with_many_partitions, without_partita_clauses};
 
 /// In place of a statement: the notices so far.
@@ -72,12 +80,17 @@ pub fn run_file(path: &Path, address: &Address, engine: Engine) -> Vec<String> {
         Ok(records) => records,
         Err(error) => return vec![error.to_string()],
     };
-    let mut runner = runner(address, engine);
+    let name = path.strip_prefix(crate::crate_directory().join("slt")).unwrap_or(path).to_string_lossy();
+    let repetitions = repetitions(&name, address, engine).map(|repetitions| Arc::new(Mutex::new(repetitions)));
+    let mut runner = runner(address, engine, repetitions.clone());
     let mut differences = Vec::new();
     let mut connections_lost = 0;
     for record in records {
         if matches!(record, Record::Halt { .. }) {
             break;
+        }
+        if let Some(repetitions) = &repetitions {
+            repetitions.lock().unwrap().announce(&record);
         }
         let Err(error) = runner.run(record) else { continue };
         let told = error.to_string();
@@ -89,7 +102,22 @@ pub fn run_file(path: &Path, address: &Address, engine: Engine) -> Vec<String> {
         }
     }
     runner.shutdown();
+    if let Some(repetitions) = &repetitions {
+        let repetitions = repetitions.lock().unwrap();
+        eprintln!("{name} on {}, queries in other contexts: {repetitions}", engine.label());
+        differences.extend(repetitions.differences());
+    }
     differences
+}
+
+/// How a file's queries are repeated. That is about the language, not about distribution, so a server with several workers is spared the cost.
+fn repetitions(name: &str, address: &Address, engine: Engine) -> Option<Repetitions> {
+    let workers = || Client::connect(address).and_then(|mut client| client.value("SELECT count(*) FROM partita.workers")).unwrap();
+    match engine {
+        Engine::Postgresql => Some(Repetitions::new(KnownFailures::default())),
+        Engine::Partita if workers().as_deref() == Some("1") => Some(Repetitions::new(KnownFailures::of(name))),
+        Engine::Partita | Engine::SpreadPartita => None,
+    }
 }
 
 /// Whether the server still takes connections.
@@ -98,9 +126,22 @@ fn can_go_on(address: &Address) -> bool {
 }
 
 /// A runner without the leniency of its defaults: nothing is trimmed, and types are compared.
-fn runner(address: &Address, engine: Engine) -> Runner<Session, impl sqllogictest::MakeConnection<Conn = Session> + use<>> {
+fn runner(
+    address: &Address,
+    engine: Engine,
+    repetitions: Option<Arc<Mutex<Repetitions>>>,
+) -> Runner<Session, impl sqllogictest::MakeConnection<Conn = Session> + use<>> {
     let address = address.clone();
-    let connect = move || Ok(Session { client: Some(Client::connect(&address)?), address: address.clone(), engine, position: None });
+    let connect = move || {
+        Ok(Session {
+            client: Some(Client::connect(&address)?),
+            address: address.clone(),
+            engine,
+            position: None,
+            notices: Vec::new(),
+            repetitions: repetitions.clone(),
+        })
+    };
     let mut runner = Runner::new(move || std::future::ready(connect()));
     runner.with_normalizer(String::clone);
     runner.with_validator(is_same);
@@ -126,6 +167,10 @@ struct Session {
     engine: Engine,
     /// Of the last error.
     position: Option<u32>,
+    /// Those of the file's own statements, since it last asked for them.
+    notices: Vec<Report>,
+    /// Shared by all sessions of the file.
+    repetitions: Option<Arc<Mutex<Repetitions>>>,
 }
 
 impl Session {
@@ -139,13 +184,24 @@ impl Session {
 
     fn execute(&mut self, sql: &str) -> Result<Answer, ClientError> {
         let sql = self.engine.text(sql);
-        let outcome = self.client()?.execute(&sql);
+        let outcome = self.execute_and_repeat(&sql);
         match &outcome {
             Err(ClientError::Connection(_)) => self.client = None,
             Err(ClientError::Server(report)) => self.position = report.position,
             Ok(_) => {}
         }
         outcome
+    }
+
+    fn execute_and_repeat(&mut self, sql: &str) -> Result<Answer, ClientError> {
+        let outcome = self.client()?.execute_all(sql);
+        let notices = self.client()?.take_notices();
+        self.notices.extend(notices);
+        if let Some(repetitions) = self.repetitions.clone().filter(|_| !matches!(outcome, Err(ClientError::Connection(_)))) {
+            repetitions.lock().unwrap().repeat(self.client()?, sql, outcome.as_deref().unwrap_or_default())?;
+            self.client()?.take_notices();
+        }
+        Ok(outcome?.pop().unwrap_or_default())
     }
 }
 
@@ -155,8 +211,11 @@ impl DB for Session {
 
     fn run(&mut self, sql: &str) -> Result<DBOutput<ColumnKind>, ClientError> {
         if sql == NOTICES {
-            let told = |notice: &crate::client::Report| vec![format!("{}: {}", notice.severity, notice.to_string().replace('\n', "\\n"))];
-            return Ok(DBOutput::Rows { types: vec![ColumnKind::Text], rows: self.client()?.take_notices().iter().map(told).collect() });
+            let told = |notice: &Report| vec![format!("{}: {}", notice.severity, notice.to_string().replace('\n', "\\n"))];
+            return Ok(DBOutput::Rows {
+                types: vec![ColumnKind::Text],
+                rows: std::mem::take(&mut self.notices).iter().map(told).collect(),
+            });
         }
         if sql == POSITION {
             let position = self.position.map(|position| position.to_string());

@@ -11,7 +11,7 @@ use crate::client::Address;
 /// Runs a file on PostgreSQL and writes it anew with the answers.
 pub fn update_file(path: &Path, address: &Address) -> Result<(), String> {
     let records = sqllogictest::parse_file::<ColumnKind>(path).map_err(|error| error.to_string())?;
-    let mut runner = runner(address, Engine::Postgresql);
+    let mut runner = runner(address, Engine::Postgresql, None);
     let mut text = String::new();
     for record in records {
         let output = futures::executor::block_on(runner.apply_record(record.clone()));
