@@ -9,18 +9,15 @@ use tests::isolation::{Spec, differences, run};
 use tests::logic::Engine;
 use tests::partita::Partita;
 
-use crate::postgres;
+use crate::{files, postgres};
 
 /// How many workers Partita has.
 const WORKERS: [u32; 2] = [1, 3];
 
 pub(crate) fn suite() -> Vec<Trial> {
     let directory = tests::crate_directory().join("isolation");
-    let mut names: Vec<String> = std::fs::read_dir(directory.join("specs"))
-        .unwrap()
-        .map(|entry| entry.unwrap().path().file_stem().unwrap().to_string_lossy().into_owned())
-        .collect();
-    names.sort_unstable();
+    let specs = files(&directory.join("specs"), "spec");
+    let names: Vec<&str> = specs.keys().map(|name| name.trim_end_matches(".spec")).collect();
     let is_update = std::env::var_os("UPDATE").is_some();
     let trials = names.iter().flat_map(|name| if is_update { vec![update(&directory, name)] } else { trials(&directory, name) });
     trials.collect()

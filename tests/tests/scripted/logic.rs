@@ -21,7 +21,7 @@ use tests::partita::Partita;
 use tests::pending::{Pending, pending};
 use tests::sqlite_corpus;
 
-use crate::postgres;
+use crate::{files, postgres};
 
 /// How many workers Partita has.
 const WORKERS: [u32; 2] = [1, 3];
@@ -127,13 +127,13 @@ fn run_on_partita(path: &Path, workers: u32) -> Result<Vec<String>, String> {
 }
 
 fn is_dumped(path: &Path, workers: u32) -> bool {
-    let defines = path.parent().is_some_and(|directory| DEFINING.iter().any(|name| directory.ends_with(name)));
+    let defines = is_below(path, &DEFINING);
     workers == DUMPED && (defines || std::env::var_os("PARTITA_DUMP_ALL").is_some()) && !dump::is_exempt(path)
 }
 
 /// Several workers share each table.
 fn engine(path: &Path, workers: u32) -> Engine {
-    let stays = path.parent().is_some_and(|directory| NOT_SPREAD.iter().any(|name| directory.ends_with(name)));
+    let stays = is_below(path, &NOT_SPREAD);
     if workers == 1 || stays { Engine::Partita } else { Engine::SpreadPartita }
 }
 
@@ -153,19 +153,7 @@ fn on_partita(workers: u32, run: impl FnOnce(&Address) -> Result<Vec<String>, St
     Ok(differences)
 }
 
-/// The files of an extension by name: the path below the directory.
-fn files(directory: &Path, extension: &str) -> BTreeMap<String, PathBuf> {
-    let mut found = BTreeMap::new();
-    let mut open = vec![directory.to_path_buf()];
-    while let Some(next) = open.pop() {
-        for entry in std::fs::read_dir(next).unwrap() {
-            let path = entry.unwrap().path();
-            if path.is_dir() {
-                open.push(path);
-            } else if path.extension().is_some_and(|e| e == extension) {
-                found.insert(path.strip_prefix(directory).unwrap().to_str().unwrap().to_owned(), path);
-            }
-        }
-    }
-    found
+/// Whether a file is in one of these directories of `slt`.
+fn is_below(path: &Path, directories: &[&str]) -> bool {
+    directories.iter().any(|name| path.starts_with(tests::crate_directory().join("slt").join(name)))
 }

@@ -7,6 +7,8 @@ mod clients;
 mod isolation;
 mod logic;
 
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -50,4 +52,21 @@ fn assert_each_suite_has_a_part() {
 fn postgres() -> &'static Postgres {
     POSTGRES_USED.store(true, Ordering::Relaxed);
     Postgres::shared()
+}
+
+/// The files of an extension by name: the path below the directory.
+fn files(directory: &Path, extension: &str) -> BTreeMap<String, PathBuf> {
+    let mut found = BTreeMap::new();
+    let mut open = vec![directory.to_path_buf()];
+    while let Some(next) = open.pop() {
+        for entry in std::fs::read_dir(next).unwrap() {
+            let path = entry.unwrap().path();
+            if path.is_dir() {
+                open.push(path);
+            } else if path.extension().is_some_and(|e| e == extension) {
+                found.insert(path.strip_prefix(directory).unwrap().to_str().unwrap().to_owned(), path);
+            }
+        }
+    }
+    found
 }

@@ -259,7 +259,7 @@ pub(super) async fn add_column(
             (out.uniques, out.checks, out.foreign_keys) = (draft.uniques, draft.checks, draft.foreign_keys);
             return Ok(());
         }
-        column.missing = default_now(&column.default, column.ty, &around)?;
+        column.missing = default_now(session, &column.default, column.ty, &around)?;
         if !column.missing.is_null() {
             around.refuse_used_rows(&table)?;
         }
@@ -326,7 +326,7 @@ async fn add_computed(
 }
 
 /// What rows that are there already read in a new column.
-fn default_now(default: &Option<String>, ty: SqlType, around: &DdlContext) -> Result<Datum, Report> {
+fn default_now(session: &SessionState, default: &Option<String>, ty: SqlType, around: &DdlContext) -> Result<Datum, Report> {
     match default {
         None => Ok(Datum::Null),
         Some(text) => {
@@ -334,7 +334,8 @@ fn default_now(default: &Option<String>, ty: SqlType, around: &DdlContext) -> Re
             if bound.expr.is_volatile() {
                 return Err(Report::unsupported("ADD COLUMN with a volatile default"));
             }
-            RowExpression::compile(&bound.expr, &[], &[], ty, &around.settings)?.evaluate(&[], &[])
+            let lookup = session.catalog_lookup(&session.view());
+            RowExpression::compile_here(&bound.expr, &[], &[], ty, &around.settings, lookup)?.evaluate(&[], &[])
         }
     }
 }

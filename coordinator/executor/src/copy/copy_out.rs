@@ -3,11 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use arrow::array::{RecordBatch, RecordBatchOptions};
-use arrow::datatypes::{Field, Schema};
 use binder::bound::{BoundStatement, OutputColumn};
-use common::columns::array_from;
-use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use schema::privileges;
@@ -22,7 +18,7 @@ use crate::copy::target::CopyTable;
 use crate::execute::execute_inside;
 use crate::prepared::Prepared;
 use crate::read::select;
-use crate::result::stream::ResultStream;
+use crate::result::stream::{ResultStream, batch_of};
 use crate::result::{Rows, StatementResult};
 use crate::session::SessionState;
 
@@ -95,23 +91,9 @@ pub async fn begin(session: &mut SessionState, outer: &Prepared, tree: &Statemen
     match result {
         StatementResult::Rows { columns, rows: Rows::Batches(rows), .. } => Ok(CopyOut { file, options, columns, rows }),
         StatementResult::Rows { columns, rows: Rows::Values(rows), .. } => {
-            let rows = Box::pin(futures::stream::iter([batch(&columns, &rows)]));
+            let rows = Box::pin(futures::stream::iter([batch_of(&columns, &rows)]));
             Ok(CopyOut { file, options, columns, rows })
         }
         _ => Err(Report::internal("the query of a COPY gave no rows")),
     }
-}
-
-/// The rows that a change has returned.
-fn batch(columns: &[OutputColumn], rows: &[Vec<Datum>]) -> Result<RecordBatch, Report> {
-    let mut fields = Vec::with_capacity(columns.len());
-    let mut arrays = Vec::with_capacity(columns.len());
-    for (at, column) in columns.iter().enumerate() {
-        let array = array_from(column.ty, rows.iter().map(|row| &row[at])).map_err(|error| error.report())?;
-        fields.push(Field::new(&column.name, array.data_type().clone(), true));
-        arrays.push(array);
-    }
-    let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
-    let batch = RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), arrays, &options);
-    batch.map_err(|error| Report::internal(format!("the rows of a COPY are no batch: {error}")))
 }

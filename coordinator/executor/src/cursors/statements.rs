@@ -12,7 +12,7 @@ use syntax::statement::cursor::Movement;
 use crate::cursors::{self, Cursor, CursorParts, KEY_COLUMNS, Scroll, ScrollRows, missing};
 use crate::execute::execute_by_plan;
 use crate::prepared::{Prepared, result_columns};
-use crate::result::stream::ResultStream;
+use crate::result::stream::{ResultStream, batch_of};
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::SessionState;
 
@@ -124,6 +124,8 @@ pub async fn rows_of(
     let query = Arc::new(prepared.with_statement(statement.clone()));
     match execute_by_plan(session, &query, &query.bound.statement, parameters).await? {
         StatementResult::Rows { rows: Rows::Batches(rows), .. } => Ok(rows),
+        // A call of a user-defined function without FROM is evaluated without a plan.
+        StatementResult::Rows { columns, rows: Rows::Values(rows), .. } => Ok(Box::pin(futures::stream::iter([batch_of(&columns, &rows)]))),
         _ => Err(Report::internal("the query of a cursor gave no batches")),
     }
 }

@@ -1,9 +1,13 @@
 //! A result as a stream of Arrow batches, and its conversion to rows of values.
 
 use std::pin::Pin;
+use std::sync::Arc;
 
+use arrow::array::RecordBatchOptions;
+use arrow::datatypes::{Field, Schema};
 use arrow::record_batch::RecordBatch;
-use common::columns;
+use binder::bound::OutputColumn;
+use common::columns::{self, array_from};
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::types::SqlType;
@@ -37,4 +41,18 @@ pub(crate) fn batch_rows(batch: &RecordBatch, types: &[SqlType], rows: &mut Vec<
         rows.push(values.collect::<Result<_, _>>()?);
     }
     Ok(())
+}
+
+/// Rows that were computed as values, as one batch.
+pub(crate) fn batch_of(columns: &[OutputColumn], rows: &[Vec<Datum>]) -> Result<RecordBatch, Report> {
+    let mut fields = Vec::with_capacity(columns.len());
+    let mut arrays = Vec::with_capacity(columns.len());
+    for (at, column) in columns.iter().enumerate() {
+        let array = array_from(column.ty, rows.iter().map(|row| &row[at])).map_err(|error| error.report())?;
+        fields.push(Field::new(&column.name, array.data_type().clone(), true));
+        arrays.push(array);
+    }
+    let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
+    let batch = RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), arrays, &options);
+    batch.map_err(|error| Report::internal(format!("the rows do not form a batch: {error}")))
 }

@@ -1,4 +1,4 @@
-//! The settings that there are: a line of `registry.tsv` for each, as PostgreSQL describes them in `pg_settings`.
+//! The settings that there are: a line of `registry.tsv` for each, with the columns of `pg_settings`.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
