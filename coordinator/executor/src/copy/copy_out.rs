@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use binder::bound::{BoundStatement, OutputColumn};
-use common::error::{Report, SqlError};
+use common::error::Report;
 use common::sqlstate::SqlState;
 use schema::privileges;
 use sqlparser::ast::{CopySource, Statement};
