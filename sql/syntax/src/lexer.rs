@@ -36,6 +36,7 @@ pub(crate) fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>, Report> {
 
 /// The tokens of a text, and what is to be told of its names.
 pub(crate) fn tokens_and_notices(text: &str) -> Result<(Vec<TokenWithSpan>, Vec<Report>), Report> {
+    reserve_stack_for_visitors();
     let mut tokens = join_adjacent_strings(numbers::join(with_operators(text)?, text));
     let mut notices = Vec::new();
     for token in &mut tokens {
@@ -210,4 +211,11 @@ fn free_names(tokens: &mut [TokenWithSpan]) {
             word.keyword = K::NoKeyword;
         }
     }
+}
+
+/// `sqlparser`'s visitors move to a new stack when less than a minimum is left. Its default is smaller than one of their frames in an unoptimised build
+/// (200 kB). Every tree begins as tokens, so the minimum is raised here.
+fn reserve_stack_for_visitors() {
+    static RAISED: std::sync::Once = std::sync::Once::new();
+    RAISED.call_once(|| recursive::set_minimum_stack_size(512 << 10));
 }
