@@ -125,7 +125,9 @@ pub async fn rows_of(
     match execute_by_plan(session, &query, &query.bound.statement, parameters).await? {
         StatementResult::Rows { rows: Rows::Batches(rows), .. } => Ok(rows),
         // A call of a user-defined function without FROM is evaluated without a plan.
-        StatementResult::Rows { columns, rows: Rows::Values(rows), .. } => Ok(Box::pin(futures::stream::iter([batch_of(&columns, &rows)]))),
+        StatementResult::Rows { rows: Rows::Values(rows), .. } => {
+            Ok(Box::pin(futures::stream::iter([batch_of(&result_columns(statement), &rows)])))
+        }
         _ => Err(Report::internal("the query of a cursor gave no batches")),
     }
 }
