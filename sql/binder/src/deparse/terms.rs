@@ -217,6 +217,13 @@ impl Writer<'_, '_> {
         if value.ty == named.ty && value.ty.alias == named.ty.alias && named.domain.is_none() && self.shows_casts {
             return Ok(value);
         }
+        // A whole row is printed with a cast to its type, which for an anonymous one is `record`.
+        if value.form == Form::WholeRow
+            && named.ty.scalar == Scalar::Record
+            && value.ty.row_definition().is_some_and(|row| row.is_anonymous())
+        {
+            return Ok(value);
+        }
         if value.entries.is_some() && named.ty.row_definition().is_some() {
             return self.row_as(value, named.ty, &name);
         }
