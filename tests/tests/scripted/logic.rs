@@ -2,8 +2,7 @@
 //!
 //! `postgresql::FILE`, `workers_1::FILE`, `workers_3::FILE`; files under `slt/partita` have no PostgreSQL. Each run gets an empty database: a new one
 //! in a shared PostgreSQL, a new process of Partita. A table without a clause has one partition on one worker, and 16 on three (but see [`NOT_SPREAD`]).
-//! On three workers, what the file leaves in its database must then survive pg_dump and psql ([`tests::logic::dump`]): the files of [`DEFINING`], and all
-//! with `PARTITA_DUMP_ALL=1`.
+//! On three workers, what the file leaves in its database must then survive pg_dump and psql ([`tests::logic::dump`]).
 //!
 //! The files of SQLite's corpus ([`tests::sqlite_corpus`]), where they are there, are `workers_1::sqlite/FILE` and `workers_3::sqlite/FILE`.
 //!
@@ -27,8 +26,6 @@ use crate::{files, postgres};
 const WORKERS: [u32; 2] = [1, 3];
 /// The target whose database is dumped and restored after each file.
 const DUMPED: u32 = 3;
-/// The directories that are dumped without `PARTITA_DUMP_ALL`: each dump costs a debug build three seconds.
-const DEFINING: [&str; 6] = [PARTITA_ONLY, "ddl", "partitions", "roles", "routines", "system"];
 /// The directory of what PostgreSQL does not have.
 const PARTITA_ONLY: &str = "partita/";
 
@@ -127,8 +124,7 @@ fn run_on_partita(path: &Path, workers: u32) -> Result<Vec<String>, String> {
 }
 
 fn is_dumped(path: &Path, workers: u32) -> bool {
-    let defines = is_below(path, &DEFINING);
-    workers == DUMPED && (defines || std::env::var_os("PARTITA_DUMP_ALL").is_some()) && !dump::is_exempt(path)
+    workers == DUMPED && !dump::is_exempt(path)
 }
 
 /// Several workers share each table.
