@@ -16,6 +16,7 @@ mod config;
 mod data_directory;
 mod error;
 mod listeners;
+mod log_filter;
 mod nodes;
 mod signals;
 
@@ -83,8 +84,8 @@ fn prepare_process() {
 }
 
 fn start_log(filter: &str) -> Result<(), ServerError> {
-    let filter =
-        EnvFilter::try_new(filter).map_err(|error| ServerError::LogFilter { filter: filter.to_owned(), cause: error.to_string() })?;
+    let filter = EnvFilter::try_new(log_filter::with_parts(filter))
+        .map_err(|error| ServerError::LogFilter { filter: filter.to_owned(), cause: error.to_string() })?;
     let is_terminal = std::io::stderr().is_terminal();
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(is_terminal).init();
     Ok(())

@@ -56,7 +56,7 @@ fn cached_statements_keep_no_catalog_alive() {
 #[test]
 fn changes_of_other_tables_leave_statements_cached() {
     let directory = directory();
-    let server = Partita::start_with(directory.path(), &[], &[("RUST_LOG", "coordinator::prepared=debug")]).unwrap();
+    let server = Partita::start_with(directory.path(), &[], &[("RUST_LOG", "coordinator::statement_cache=debug")]).unwrap();
     let (mut user, mut other) = (Client::connect(server.address()).unwrap(), Client::connect(server.address()).unwrap());
     run(&mut user, "create table t (id serial primary key, v int); create view v as select * from t");
     let mut misses_of_statements = || {
