@@ -21,8 +21,14 @@ pub fn binary() -> &'static Path {
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         // As the tests themselves are built, with a test that needs the program: `cargo build` would choose other features, and build all dependencies again.
         let arguments = ["test", "--quiet", "--workspace", "--no-run", "--test", "process"];
-        let built = Command::new(cargo).args(arguments).current_dir(crate::workspace_directory()).output();
-        let built = built.unwrap();
+        let mut build = Command::new(cargo);
+        // Build scripts watch the variables that cargo sets for this test; inherited, they would cause a rebuild on every run.
+        for (name, _) in std::env::vars_os() {
+            if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+                build.env_remove(name);
+            }
+        }
+        let built = build.args(arguments).current_dir(crate::workspace_directory()).output().unwrap();
         assert!(built.status.success(), "the program does not build:\n{}", String::from_utf8_lossy(&built.stderr));
         // A test's program is target/debug/deps/name.
         let test = std::env::current_exe().unwrap();
