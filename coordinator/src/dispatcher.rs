@@ -166,8 +166,8 @@ fn refreshed(session: &SessionState, prepared: &Arc<Prepared>) -> Result<Arc<Pre
     let declared = session.current_types(&prepared.bound.parameters).into_iter().map(Some).collect();
     let fresh = session.prepare(&prepared.statement, declared)?;
     // Where a column comes from may change.
-    let told = |column: &OutputColumn| OutputColumn { origin: None, ..column.clone() };
-    if !fresh.columns().iter().map(told).eq(prepared.columns().iter().map(told)) {
+    let without_origin = |column: &OutputColumn| OutputColumn { origin: None, ..column.clone() };
+    if !fresh.columns().iter().map(without_origin).eq(prepared.columns().iter().map(without_origin)) {
         return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cached plan must not change result type"));
     }
     Ok(fresh)

@@ -45,7 +45,7 @@ pub struct Table {
     /// The tables that it inherits from, in the order in which they were named.
     #[serde(default)]
     pub parents: Vec<Oid>,
-    /// By what its rows are dealt out to partitions, if PARTITION BY says no more than that.
+    /// The key that assigns its rows to partitions, if PARTITION BY says no more than that.
     #[serde(default)]
     pub partition_key: Option<PartitionKey>,
     /// Of a partition of its only parent.

@@ -61,13 +61,13 @@ struct Going<'a> {
     schema: Oid,
     gone: Vec<Oid>,
     /// Each with what it depends on, as messages name them.
-    told: Vec<(String, String)>,
+    listed: Vec<(String, String)>,
     changes: Vec<Change>,
 }
 
 impl Going<'_> {
     fn tell(&mut self, name: String, on: &str) {
-        self.told.push((name, on.to_owned()));
+        self.listed.push((name, on.to_owned()));
     }
 
     /// What hangs on one of the contents.
@@ -76,7 +76,7 @@ impl Going<'_> {
         if let Some(table) = around.state.table(oid) {
             let gone = &self.gone;
             let keys = referencing_keys(around, &table, what, |child, _| !gone.contains(&child.oid));
-            self.told.extend(keys.iter().map(|key| (key.described(around), key.on.clone())));
+            self.listed.extend(keys.iter().map(|key| (key.described(around), key.on.clone())));
             self.changes.extend(drop_foreign_keys(around, &keys)?);
             for sequence in around.state.sequences_of(oid) {
                 self.defaults(sequence.oid, &describe_relation(around, sequence.oid));
@@ -95,7 +95,7 @@ impl Going<'_> {
             self.callers(oid, what);
         } else if let Some(ty) = around.state.user_type(oid) {
             let dependents = around.dependents(ty, &self.gone).outside(self.schema);
-            self.told.extend(dependents.told());
+            self.listed.extend(dependents.listed());
             self.changes.extend(dependents.dropped(around)?);
         }
         for policy in policies_reading(&around.state, oid, None) {
@@ -200,7 +200,7 @@ pub(crate) fn drop_schema(
     };
     let parts = schema_parts(around, schema);
     let gone = parts.iter().map(|(oid, ..)| *oid).collect();
-    let mut going = Going { around, schema: schema.oid, gone, told: Vec::new(), changes: Vec::new() };
+    let mut going = Going { around, schema: schema.oid, gone, listed: Vec::new(), changes: Vec::new() };
     let of_schema = format!("schema {name}");
     for (oid, what, _) in &parts {
         if !what.is_empty() {
@@ -209,14 +209,14 @@ pub(crate) fn drop_schema(
         going.follow(*oid, what)?;
     }
     if !parts.is_empty() && !cascade {
-        let lines: Vec<String> = going.told.iter().map(|(name, on)| format!("{name} depends on {on}")).collect();
+        let lines: Vec<String> = going.listed.iter().map(|(name, on)| format!("{name} depends on {on}")).collect();
         let message = format!("cannot drop schema {name} because other objects depend on it");
         return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
             .with_detail(lines.join("\n"))
             .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
     }
-    if !going.told.is_empty() {
-        session.notices.push(cascades_to(&going.told.into_iter().map(|(name, _)| name).collect::<Vec<_>>()));
+    if !going.listed.is_empty() {
+        session.notices.push(cascades_to(&going.listed.into_iter().map(|(name, _)| name).collect::<Vec<_>>()));
     }
     changes.extend(combined(around, going.changes));
     changes.extend(parts.into_iter().map(|(_, _, change)| change));

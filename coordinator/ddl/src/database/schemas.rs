@@ -100,7 +100,7 @@ pub(crate) async fn rename_schema(session: &mut SessionState, name: &str, to: &s
         }
         refuse_system_schema_name(to)?;
         let renamed = Schema { name: to.to_owned(), ..Schema::clone(schema) };
-        // Types are told with their schemas.
+        // Types are reported with their schemas.
         let types = state.types_in(schema.oid).map(|ty| {
             let mut ty = UserType::clone(ty);
             rename_definition(&renamed, &mut ty);

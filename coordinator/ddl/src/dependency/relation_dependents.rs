@@ -33,7 +33,7 @@ pub(crate) fn views_reading(state: &CatalogState, relation: Oid) -> Vec<Dependen
             }
         }
     }
-    // The newest first, each behind what reads it; the list is told from its end.
+    // The newest first, each after what reads it; the list is reported in reverse.
     let mut found = Vec::new();
     collect(state, relation, &mut found);
     found.reverse();

@@ -236,7 +236,7 @@ impl Dependents {
     }
 
     /// What hangs, and on what.
-    pub(crate) fn told(&self) -> impl Iterator<Item = (String, String)> {
+    pub(crate) fn listed(&self) -> impl Iterator<Item = (String, String)> {
         self.found.iter().map(|(object, on)| (object.described(), on.clone()))
     }
 

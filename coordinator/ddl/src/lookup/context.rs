@@ -77,7 +77,7 @@ impl DdlContext {
         self.settings.relation_schemas().find_map(|schema| self.state.relation_named(schema, name))
     }
 
-    /// What is told of a relation that is not there: its schema may be missing, too.
+    /// The error for a relation that does not exist: its schema may be missing, too.
     pub(crate) fn missing(&self, name: &ObjectName) -> Report {
         let is_missing = |schema: &String| {
             let schema = self.settings.schema_meant(schema);

@@ -84,7 +84,7 @@ impl Planner<'_> {
         let regclass = Scalar::Regclass.into();
         let Ok(sequence) = RowExpression::compile(sequence, &[], &[], regclass, self.settings) else { return Ok(None) };
         let Ok(Datum::Oid(sequence)) = sequence.evaluate(&[], &[]) else { return Ok(None) };
-        // Who may not use it is told so on the way of all other statements.
+        // A missing privilege is reported by the general path.
         if !privileges::may_take_values(self.view.state(), self.settings.role, Oid(sequence)) {
             return Ok(None);
         }

@@ -45,7 +45,7 @@ fn function_row(f: &Function) -> Row {
     ]
 }
 
-/// Aggregates are not made of functions here, so that only what kind they are can be told.
+/// Aggregates are not made of functions here, so only their kind is reported.
 pub(crate) fn pg_aggregate(reading: &Reading<'_>) -> Vec<Row> {
     let aggregates = FUNCTIONS.iter().filter(|f| f.kind == "a");
     let row = |f: &Function| {
