@@ -1,9 +1,13 @@
 //! INSERT, UPDATE, DELETE and MERGE. Each is bound to a query that produces the rows to write; the executor writes them.
 //!
-//! `conflict_target` finds the unique key that ON CONFLICT names, and `returning` binds RETURNING. DML on views is in [`crate::view::updatable`].
+//! `target` finds the relation that is written, `assignments` binds SET lists and defaults, and `returning` binds RETURNING. `on_conflict` binds ON CONFLICT,
+//! and `conflict_target` finds the unique key that it names. DML on views is in [`crate::view::updatable`].
 
+mod assignments;
 pub(crate) mod conflict_target;
 pub(crate) mod insert;
 pub(crate) mod merge;
+mod on_conflict;
 pub(crate) mod returning;
+mod target;
 pub(crate) mod update_delete;

@@ -12,6 +12,7 @@
 //! | [`copy`], [`partition_clause`] | clauses that are removed from a statement before `sqlparser` reads the rest |
 
 pub mod aggregate;
+mod alter_column;
 pub mod alter_table;
 pub mod alter_type;
 pub mod copy;
@@ -26,5 +27,7 @@ pub mod policy;
 pub mod role;
 pub mod routine;
 pub mod statistics;
+mod storage_hints;
+mod table_action;
 pub mod transaction;
 pub mod trigger;

@@ -1,38 +1,31 @@
 //! INSERT.
 
-use std::sync::Arc;
-
 use common::datum::Datum;
-use common::error::{Report, SqlError};
+use common::error::SqlError;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use datafusion::logical_expr::Expr;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use sqlparser::ast::{
-    Assignment, AssignmentTarget, Expr as Tree, Insert, ObjectName, OnConflictAction, OnInsert, SelectItem, SetExpr, TableObject, Values,
-};
+use sqlparser::ast::{Expr as Tree, Insert, ObjectName, SelectItem, SetExpr, TableObject, Values};
 use syntax::embedded::{self, Step};
 use syntax::ident::ident_name;
 use syntax::rewrite::insert::{self, Overriding};
 
 use crate::accesses::AccessKind;
-use crate::bound::{BoundInsert, ConflictAction, OnConflict};
+use crate::bound::BoundInsert;
 use crate::context::Binder;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
 use crate::context::relation::{Output, Relation};
 use crate::context::scope::{Scope, row_scope};
+use crate::dml::assignments::{is_default, refuse_default, refuse_generated};
 use crate::dml::returning::given_table;
 use crate::error::{BindError, Result};
 use crate::expr::call::function_name;
 use crate::expr::operators::is_star;
-use crate::expr::unnested;
 use crate::schema::{ColumnInfo, Generated, RelationInfo, RelationKind};
-use crate::view::updatable::{Place, ViewChange, ViewTarget, assigned_twice};
-
-/// How many parts of one column a statement may assign to.
-const PARTS_MAX: usize = 200;
+use crate::view::updatable::{Place, ViewChange, ViewTarget};
 
 impl Binder<'_> {
     pub(crate) fn insert(&self, insert: &Insert, ctes: Option<&Ctes<'_>>) -> Result<BoundInsert> {
@@ -114,55 +107,6 @@ impl Binder<'_> {
         self.note_written(shape, view, AccessKind::Insert, &places);
     }
 
-    /// The table that is written to, be it through a view.
-    pub(crate) fn written(&self, name: &ObjectName, change: ViewChange) -> Result<(Arc<RelationInfo>, Option<ViewTarget>)> {
-        let info = self.relation(name)?;
-        match (info.kind, &info.view) {
-            // Triggers carry it out: it is written like a table.
-            (RelationKind::View, Some(view)) if change.is_instead_of(view.instead) => {
-                self.note_write(&info, None, change);
-                Ok((info, None))
-            }
-            (RelationKind::View, Some(view)) => {
-                let target = self.view_target(&info, view, change)?;
-                self.note_write(&info, Some(&target), change);
-                let mut base = Arc::clone(&target.base);
-                // The view's own defaults come before the table's.
-                for (at, column) in info.columns.iter().enumerate().filter(|(_, column)| column.default.is_some()) {
-                    if let Ok(place) = target.place(at, change) {
-                        Arc::make_mut(&mut base).columns[place].default.clone_from(&column.default);
-                    }
-                }
-                Ok((base, Some(target)))
-            }
-            _ => {
-                let target = self.target(name)?;
-                self.note_write(&target, None, change);
-                Ok((target, None))
-            }
-        }
-    }
-
-    /// A table that MERGE writes to.
-    pub(crate) fn target(&self, name: &ObjectName) -> Result<Arc<RelationInfo>> {
-        let info = self.relation(name)?;
-        match info.kind {
-            RelationKind::Table => Ok(info),
-            RelationKind::MaterializedView => {
-                let message = format!("cannot change materialized view \"{}\"", info.name);
-                Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, message))
-            }
-            RelationKind::View => {
-                let message = format!("cannot execute MERGE on relation \"{}\"", info.name);
-                Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail("This operation is not supported for views.").into())
-            }
-            RelationKind::Sequence => Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot change sequence \"{}\"", info.name))),
-            RelationKind::SystemView => {
-                Err(BindError::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot change relation \"{}\"", info.name)))
-            }
-        }
-    }
-
     /// Places of the named columns, or of all.
     pub(crate) fn insert_columns(&self, info: &RelationInfo, names: &[ObjectName]) -> Result<Vec<Place>> {
         if names.is_empty() {
@@ -185,32 +129,6 @@ impl Binder<'_> {
             places.push(Place { at, steps, position: ident.and_then(|ident| self.position(ident)) });
         }
         Ok(places)
-    }
-
-    pub(crate) fn column_place(&self, info: &RelationInfo, name: &ObjectName) -> Result<usize> {
-        let [part] = name.0.as_slice() else { return Err(BindError::unsupported("an assignment to a part of a column")) };
-        let Some(ident) = part.as_ident() else { return Err(BindError::unsupported(format!("the column name {name}"))) };
-        let wanted = ident_name(ident);
-        info.columns.iter().position(|c| c.name == wanted).ok_or_else(|| {
-            let message = format!("column \"{wanted}\" of relation \"{}\" does not exist", info.name);
-            self.error_at(ident, BindError::new(SqlState::UNDEFINED_COLUMN, message))
-        })
-    }
-
-    /// The default of a column: its expression, or NULL.
-    pub(crate) fn default_value(&self, info: &RelationInfo, at: usize) -> Result<Expr> {
-        let column = &info.columns[at];
-        match &column.default {
-            None => Ok(resolve::literal(&Datum::Null, column.ty).expr),
-            Some(text) => {
-                let tree = syntax::parse::parse_expression(text)?;
-                let scope = Scope::default();
-                let env = Environment::new(&scope, None, None, "DEFAULT expressions");
-                self.in_definition(
-                    || Ok(resolve::assignment_cast(&self.cx(), self.expression(&tree, &env)?, column.ty, &column.name)?.expr),
-                )
-            }
-        }
     }
 
     /// A row of all columns: the given ones cast, defaults in the others. Values beyond those given take their defaults too.
@@ -246,20 +164,6 @@ impl Binder<'_> {
             }
         }
         row.into_iter().enumerate().map(|(at, value)| value.map_or_else(|| self.default_value(info, at), Ok)).collect()
-    }
-
-    /// A value as a column takes it.
-    fn assigned(&self, value: TypedExpr, column: &ColumnInfo, tree: Option<&Tree>) -> Result<Expr> {
-        let is_constant = value.is_unknown();
-        match (resolve::assignment_cast(&self.cx(), value, column.ty, &column.name), tree) {
-            (Ok(value), Some(tree)) if is_constant => {
-                self.check_parts(&value).map_err(|error| self.at_constant(tree, error))?;
-                Ok(value.expr)
-            }
-            (Ok(value), _) => Ok(value.expr),
-            (Err(error), Some(tree)) => Err(self.at_beginning(tree, error.into())),
-            (Err(error), None) => Err(error.into()),
-        }
     }
 
     fn insert_values(
@@ -329,188 +233,6 @@ impl Binder<'_> {
             outputs.map(|(expr, column)| Output { name: column.name.clone(), value: TypedExpr::new(expr, column.ty), origin: None });
         self.project(relation.plan, outputs.collect())
     }
-
-    fn on_conflict(
-        &self,
-        on: Option<&OnInsert>,
-        info: &RelationInfo,
-        table: &Scope,
-        ctes: Option<&Ctes<'_>>,
-    ) -> Result<Option<OnConflict>> {
-        let conflict = match on {
-            None => return Ok(None),
-            Some(OnInsert::OnConflict(conflict)) => conflict,
-            Some(_) => return Err(BindError::unsupported("ON DUPLICATE KEY UPDATE")),
-        };
-        let arbiter = conflict.conflict_target.as_ref().map(|target| self.arbiter(info, target, table)).transpose()?;
-        if let Some(key) = arbiter.and_then(|oid| info.unique_keys.iter().find(|key| key.oid == oid)) {
-            self.note_use(info.oid, AccessKind::Select, key.attnums.iter().copied());
-        }
-        let action = match &conflict.action {
-            OnConflictAction::DoNothing => ConflictAction::Nothing,
-            OnConflictAction::DoUpdate(update) => {
-                if arbiter.is_none() {
-                    return Err(Report::new(
-                        SqlState::SYNTAX_ERROR,
-                        "ON CONFLICT DO UPDATE requires inference specification or constraint name",
-                    )
-                    .with_hint("For example, ON CONFLICT (column_name).")
-                    .into());
-                }
-                let mut scope = table.clone();
-                scope.append(row_scope("excluded", "excluded", info))?;
-                let env = Environment::new(&scope, None, ctes, "ON CONFLICT DO UPDATE");
-                let assignments = self.assignments(info, &update.assignments, &env)?;
-                self.note_use(info.oid, AccessKind::Update, assignments.iter().map(|(at, _)| info.columns[*at].attnum));
-                let filter = update.selection.as_ref().map(|tree| self.condition(tree, &env, "WHERE")).transpose()?;
-                self.conflict_update(info, assignments, filter)?
-            }
-        };
-        Ok(Some(OnConflict { arbiter, action }))
-    }
-
-    /// DO UPDATE; with a plan where its parts hold subqueries, or calls that do more than compute. That gives the new values, or no row.
-    pub(crate) fn conflict_update(
-        &self,
-        info: &RelationInfo,
-        assignments: Vec<(usize, Expr)>,
-        filter: Option<Expr>,
-    ) -> Result<ConflictAction> {
-        if !assignments.iter().map(|(_, value)| value).chain(&filter).any(|part| crate::context::needs_plan(part) || part.is_volatile()) {
-            return Ok(ConflictAction::Update { assignments, filter, plan: None });
-        }
-        let types: Vec<SqlType> = info.columns.iter().map(|c| c.ty).collect();
-        let rows = self.written_rows(&[("t", &types), ("excluded", &types)])?;
-        let rows = filter.iter().cloned().try_fold(rows, crate::context::relation::filter)?;
-        let output =
-            |(at, value): &(usize, Expr)| Output { name: String::new(), value: TypedExpr::new(value.clone(), types[*at]), origin: None };
-        let plan = self.project(rows, assignments.iter().map(output).collect())?.plan;
-        Ok(ConflictAction::Update { assignments, filter, plan: Some(Box::new(plan)) })
-    }
-
-    /// SET lists: (place of the column, its new value).
-    pub(crate) fn assignments(&self, info: &RelationInfo, list: &[Assignment], env: &Environment<'_>) -> Result<Vec<(usize, Expr)>> {
-        let mut assigned = Assigned::default();
-        for assignment in list {
-            match (&assignment.target, &assignment.value) {
-                (AssignmentTarget::ColumnName(name), tree) => self.assign_one(info, name, tree, env, &mut assigned)?,
-                (AssignmentTarget::Tuple(names), tree) if crate::expr::operators::has_stars(tree) => {
-                    let values = self.row_entries(tree, env)?;
-                    if names.len() != values.len() {
-                        return Err(BindError::new(SqlState::SYNTAX_ERROR, "number of columns does not match number of values"));
-                    }
-                    self.assign_values(info, names, values, env, &mut assigned)?;
-                }
-                (AssignmentTarget::Tuple(names), tree) if crate::expr::operators::row(tree).is_some() => {
-                    let trees = crate::expr::operators::row(tree).unwrap_or_default();
-                    if names.len() != trees.len() {
-                        return Err(BindError::new(SqlState::SYNTAX_ERROR, "number of columns does not match number of values"));
-                    }
-                    for (name, tree) in names.iter().zip(&trees) {
-                        self.assign_one(info, name, tree, env, &mut assigned)?;
-                    }
-                }
-                (AssignmentTarget::Tuple(names), tree) if let Tree::Subquery(query) = unnested(tree) => {
-                    let values = self.assigned_subquery(query, names.len(), env)?;
-                    self.assign_values(info, names, values, env, &mut assigned)?;
-                }
-                (AssignmentTarget::Tuple(_), other) => {
-                    let message = "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression";
-                    return Err(self.at_beginning(other, BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message)));
-                }
-            }
-        }
-        Ok(assigned.values)
-    }
-
-    /// Several targets and as many values.
-    fn assign_values(
-        &self,
-        info: &RelationInfo,
-        names: &[ObjectName],
-        values: Vec<TypedExpr>,
-        env: &Environment<'_>,
-        assigned: &mut Assigned,
-    ) -> Result<()> {
-        for (name, value) in names.iter().zip(values) {
-            let (name, steps) = embedded::assignment_target(name)?;
-            let at = self.column_place(info, &name)?;
-            let column = &info.columns[at];
-            refuse_generated(column, |name| format!("column \"{name}\" can only be updated to DEFAULT"))?;
-            if steps.is_empty() {
-                assigned.whole(column, at, resolve::assignment_cast(&self.cx(), value, column.ty, &column.name)?.expr)?;
-            } else {
-                self.assign_part(column, (at, &steps), value, env, assigned)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// One target and its value.
-    fn assign_one(
-        &self,
-        info: &RelationInfo,
-        name: &ObjectName,
-        tree: &Tree,
-        env: &Environment<'_>,
-        assigned: &mut Assigned,
-    ) -> Result<()> {
-        let target = name.0.first().and_then(|part| part.as_ident());
-        let (name, steps) = embedded::assignment_target(name)?;
-        let at = self.column_place(info, &name)?;
-        let column = &info.columns[at];
-        if is_default(tree) {
-            refuse_default(&steps)?;
-            return assigned.whole(column, at, self.default_value(info, at)?);
-        }
-        refuse_generated(column, |name| format!("column \"{name}\" can only be updated to DEFAULT"))?;
-        if !steps.is_empty() {
-            return self.assign_part(column, (at, &steps), self.expression(tree, env)?, env, assigned).map_err(|error| {
-                match error.report().sqlstate {
-                    SqlState::DATATYPE_MISMATCH => target.iter().fold(error, |error, ident| self.error_at(ident, error)),
-                    _ => error,
-                }
-            });
-        }
-        assigned.whole(column, at, self.assigned(self.expression(tree, env)?, column, Some(tree))?)
-    }
-
-    /// `SET a[1] = x`, `SET c.f = x`: the column with one part changed, on top of the parts that were changed before.
-    fn assign_part(
-        &self,
-        column: &ColumnInfo,
-        (at, steps): (usize, &[Step]),
-        value: TypedExpr,
-        env: &Environment<'_>,
-        assigned: &mut Assigned,
-    ) -> Result<()> {
-        let before = assigned.values.iter().position(|(other, _)| *other == at);
-        if before.is_some() && !assigned.parts.contains(&at) {
-            return Err(assigned_twice(column));
-        }
-        // Each is written around the one before.
-        if assigned.parts.iter().filter(|part| **part == at).count() >= PARTS_MAX {
-            return Err(Report::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
-                .with_detail(format!("A statement may assign to {PARTS_MAX} parts of one column."))
-                .into());
-        }
-        let whole = match before {
-            Some(place) => TypedExpr::new(assigned.values[place].1.clone(), column.ty),
-            None => {
-                let missing = || BindError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{}\" does not exist", column.name));
-                env.scope.tables.first().and_then(|t| t.columns.get(at)).map(|c| c.value.clone()).ok_or_else(missing)?
-            }
-        };
-        let changed = self.with_part(whole, column, steps, env, &mut || Ok(value.clone()));
-        let changed = changed?;
-        let changed = resolve::assignment_cast(&self.cx(), changed, column.ty, &column.name)?.expr;
-        assigned.parts.push(at);
-        match before {
-            Some(place) => assigned.values[place].1 = changed,
-            None => assigned.values.push((at, changed)),
-        }
-        Ok(())
-    }
 }
 
 /// Whether the only row of VALUES calls a function that gives several: then it stands for what SELECT makes of it.
@@ -545,35 +267,6 @@ fn selected(query: &sqlparser::ast::Query) -> Result<Option<sqlparser::ast::Quer
     Ok(Some(sqlparser::ast::Query { body: selected.body, ..query.clone() }))
 }
 
-/// What a SET list has assigned so far.
-#[derive(Default)]
-struct Assigned {
-    /// By the places of the columns.
-    values: Vec<(usize, Expr)>,
-    /// The column of each part that was assigned: other parts may follow.
-    parts: Vec<usize>,
-}
-
-impl Assigned {
-    fn whole(&mut self, column: &ColumnInfo, at: usize, value: Expr) -> Result<()> {
-        if self.values.iter().any(|(other, _)| *other == at) {
-            return Err(assigned_twice(column));
-        }
-        self.values.push((at, value));
-        Ok(())
-    }
-}
-
-/// A part of a column has no default.
-fn refuse_default(steps: &[Step]) -> Result<()> {
-    let what = match steps.last() {
-        None => return Ok(()),
-        Some(Step::Elements(_)) => "an array element",
-        Some(Step::Field(_)) => "a subfield",
-    };
-    Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot set {what} to DEFAULT")))
-}
-
 /// A value for a column, and how it is written if it is an expression.
 pub(crate) struct Given<'t> {
     pub(crate) value: TypedExpr,
@@ -594,21 +287,6 @@ fn overriding_allows(column: &ColumnInfo, overriding: Option<Overriding>) -> Res
             Ok(true)
         }
     }
-}
-
-/// 428C9 for a value of a column that makes its own always.
-fn refuse_generated(column: &ColumnInfo, message: impl Fn(&str) -> String) -> Result<()> {
-    let what = match column.generated {
-        None | Some(Generated::IdentityByDefault) => return Ok(()),
-        Some(Generated::Stored) => "a generated column",
-        Some(Generated::IdentityAlways) => "an identity column defined as GENERATED ALWAYS",
-    };
-    let report = Report::new(SqlState::GENERATED_ALWAYS, message(&column.name));
-    Err(report.with_detail(format!("Column \"{}\" is {what}.", column.name)).into())
-}
-
-pub(crate) fn is_default(tree: &Tree) -> bool {
-    matches!(unnested(tree), Tree::Identifier(ident) if ident.quote_style.is_none() && ident.value.eq_ignore_ascii_case("default"))
 }
 
 pub(crate) fn check_width(values: usize, columns: usize, named: bool) -> Result<()> {

@@ -1,0 +1,78 @@
+//! ON CONFLICT and its action.
+
+use common::error::Report;
+use common::sqlstate::SqlState;
+use common::types::SqlType;
+use datafusion::logical_expr::Expr;
+use functions::typed_expr::TypedExpr;
+use sqlparser::ast::{OnConflictAction, OnInsert};
+
+use crate::accesses::AccessKind;
+use crate::bound::{ConflictAction, OnConflict};
+use crate::context::Binder;
+use crate::context::ctes::Ctes;
+use crate::context::environment::Environment;
+use crate::context::relation::Output;
+use crate::context::scope::{Scope, row_scope};
+use crate::error::{BindError, Result};
+use crate::schema::RelationInfo;
+
+impl Binder<'_> {
+    pub(super) fn on_conflict(
+        &self,
+        on: Option<&OnInsert>,
+        info: &RelationInfo,
+        table: &Scope,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<Option<OnConflict>> {
+        let conflict = match on {
+            None => return Ok(None),
+            Some(OnInsert::OnConflict(conflict)) => conflict,
+            Some(_) => return Err(BindError::unsupported("ON DUPLICATE KEY UPDATE")),
+        };
+        let arbiter = conflict.conflict_target.as_ref().map(|target| self.arbiter(info, target, table)).transpose()?;
+        if let Some(key) = arbiter.and_then(|oid| info.unique_keys.iter().find(|key| key.oid == oid)) {
+            self.note_use(info.oid, AccessKind::Select, key.attnums.iter().copied());
+        }
+        let action = match &conflict.action {
+            OnConflictAction::DoNothing => ConflictAction::Nothing,
+            OnConflictAction::DoUpdate(update) => {
+                if arbiter.is_none() {
+                    return Err(Report::new(
+                        SqlState::SYNTAX_ERROR,
+                        "ON CONFLICT DO UPDATE requires inference specification or constraint name",
+                    )
+                    .with_hint("For example, ON CONFLICT (column_name).")
+                    .into());
+                }
+                let mut scope = table.clone();
+                scope.append(row_scope("excluded", "excluded", info))?;
+                let env = Environment::new(&scope, None, ctes, "ON CONFLICT DO UPDATE");
+                let assignments = self.assignments(info, &update.assignments, &env)?;
+                self.note_use(info.oid, AccessKind::Update, assignments.iter().map(|(at, _)| info.columns[*at].attnum));
+                let filter = update.selection.as_ref().map(|tree| self.condition(tree, &env, "WHERE")).transpose()?;
+                self.conflict_update(info, assignments, filter)?
+            }
+        };
+        Ok(Some(OnConflict { arbiter, action }))
+    }
+
+    /// DO UPDATE; with a plan where its parts hold subqueries, or calls that do more than compute. That gives the new values, or no row.
+    pub(crate) fn conflict_update(
+        &self,
+        info: &RelationInfo,
+        assignments: Vec<(usize, Expr)>,
+        filter: Option<Expr>,
+    ) -> Result<ConflictAction> {
+        if !assignments.iter().map(|(_, value)| value).chain(&filter).any(|part| crate::context::needs_plan(part) || part.is_volatile()) {
+            return Ok(ConflictAction::Update { assignments, filter, plan: None });
+        }
+        let types: Vec<SqlType> = info.columns.iter().map(|c| c.ty).collect();
+        let rows = self.written_rows(&[("t", &types), ("excluded", &types)])?;
+        let rows = filter.iter().cloned().try_fold(rows, crate::context::relation::filter)?;
+        let output =
+            |(at, value): &(usize, Expr)| Output { name: String::new(), value: TypedExpr::new(value.clone(), types[*at]), origin: None };
+        let plan = self.project(rows, assignments.iter().map(output).collect())?.plan;
+        Ok(ConflictAction::Update { assignments, filter, plan: Some(Box::new(plan)) })
+    }
+}
