@@ -21,12 +21,13 @@ pub struct AliasDefinition {
     pub display_name: String,
     /// The values are arrays.
     pub of_arrays: bool,
-    /// The type that clients are told: for a domain that which it is made over.
-    pub told: Oid,
+    /// The type that is reported to clients: for a domain, its base type. The stored name is part of the catalog's format.
+    #[serde(rename = "told")]
+    pub reported_oid: Oid,
     /// The collation of its texts, if it is not the database's.
     #[serde(default)]
     pub collation: Option<Collation>,
-    /// The modifier that clients are told.
+    /// The modifier that is reported to clients.
     #[serde(default)]
     pub typmod: Option<i32>,
 }
@@ -44,7 +45,8 @@ impl Definition for AliasDefinition {
     }
 
     fn hash_all(&self, hasher: &mut Fnv) {
-        (self.oid, self.array_oid, &self.name, &self.display_name, self.of_arrays, self.told, self.collation, self.typmod).hash(hasher);
+        (self.oid, self.array_oid, &self.name, &self.display_name, self.of_arrays, self.reported_oid, self.collation, self.typmod)
+            .hash(hasher);
     }
 
     fn is_same(&self, other: &Self) -> bool {

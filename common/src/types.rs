@@ -363,8 +363,8 @@ impl SqlType {
         VECTORS.into_iter().find(|vector| self.is_array && self.typmod == VECTOR && vector.0 == self.scalar)
     }
 
-    /// The modifier as the protocol and pg_attribute tell it.
-    pub fn told_typmod(self) -> i32 {
+    /// The modifier as the protocol and pg_attribute report it.
+    pub fn reported_typmod(self) -> i32 {
         match self.alias.map(TypeAlias::definition) {
             Some(domain) if !self.is_array || domain.of_arrays => domain.typmod.unwrap_or(self.typmod),
             None if !self.is_vector() => self.typmod,
@@ -417,10 +417,10 @@ impl SqlType {
         self.alias?.definition().collation
     }
 
-    /// The identifier that clients are told: values of a domain are what it is made over.
-    pub fn told_oid(self) -> Oid {
+    /// The identifier that is reported to clients: for a domain, that of its base type.
+    pub fn reported_oid(self) -> Oid {
         match self.alias.map(TypeAlias::definition) {
-            Some(alias) if !self.is_array || alias.of_arrays => alias.told,
+            Some(alias) if !self.is_array || alias.of_arrays => alias.reported_oid,
             _ => self.oid(),
         }
     }

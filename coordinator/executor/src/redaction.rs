@@ -1,4 +1,4 @@
-//! What errors may tell of rows: nothing that the current role could not read itself.
+//! What errors may reveal of rows: nothing that the current role could not read itself.
 
 use catalog::objects::privileges::{ObjectClass, Privileges};
 use catalog::objects::roles::BOOTSTRAP;
@@ -21,11 +21,12 @@ pub(crate) fn redact(session: &SessionState, prepared: &Prepared, error: Report)
     if state.is_superuser(role) {
         return error;
     }
-    let detail = told(&state, role, prepared, &error);
+    let detail = visible_detail(&state, role, prepared, &error);
     Report { detail, ..error }
 }
 
-fn told(state: &CatalogState, role: Oid, prepared: &Prepared, error: &Report) -> Option<String> {
+/// The part of an error's detail that the role may see.
+fn visible_detail(state: &CatalogState, role: Oid, prepared: &Prepared, error: &Report) -> Option<String> {
     let detail = error.detail.clone()?;
     let schema = state.schema_named(error.schema.as_deref()?)?;
     let table = state.table(state.relation_named(&schema.name, error.table.as_deref()?)?)?;

@@ -55,7 +55,7 @@ impl Interpreter<'_> {
         self.evaluate_as(fragment, to, ("SQL expression", &fragment.text)).await
     }
 
-    /// The same for an expression that errors tell of in other words; those of one that needs no query do not tell of it.
+    /// The same for an expression that the context of an error describes in other words. Evaluating one that needs no query adds no context.
     pub(super) async fn evaluate_as(
         &mut self,
         fragment: &Fragment,
@@ -63,13 +63,13 @@ impl Interpreter<'_> {
         (what, text): (&str, &str),
     ) -> Result<(Datum, SqlType), Report> {
         self.session.take_over_settings();
-        // Its place is that in the text that is told, which ends with the expression.
+        // An error's position refers to the reported text, which ends with the expression.
         let before = text.strip_suffix(fragment.text.as_str()).unwrap_or_default().chars().count();
         let moved = |position: u32| (position + u32::try_from(before).unwrap_or(0)).saturating_sub(QUERY_WORD);
-        let told = |error: Report| in_sql(Report { position: error.position.map(moved), ..error }, what, text);
-        let bound = self.bound(fragment, to, &told)?;
+        let in_context = |error: Report| in_sql(Report { position: error.position.map(moved), ..error }, what, text);
+        let bound = self.bound(fragment, to, &in_context)?;
         let is_simple = bound.expression.is_some();
-        self.computed(&bound, fragment, to).await.map_err(|error| if is_simple { error } else { told(error) })
+        self.computed(&bound, fragment, to).await.map_err(|error| if is_simple { error } else { in_context(error) })
     }
 
     async fn computed(&mut self, bound: &Bound, fragment: &Fragment, to: Option<SqlType>) -> Result<(Datum, SqlType), Report> {
@@ -97,11 +97,16 @@ impl Interpreter<'_> {
     }
 
     /// The expression, bound: as it was before, or anew when something that it stands on is another.
-    fn bound(&self, fragment: &Fragment, to: Option<SqlType>, told: &(dyn Fn(Report) -> Report + Sync)) -> Result<Arc<Bound>, Report> {
+    fn bound(
+        &self,
+        fragment: &Fragment,
+        to: Option<SqlType>,
+        in_context: &(dyn Fn(Report) -> Report + Sync),
+    ) -> Result<Arc<Bound>, Report> {
         if let Some(known) = self.instance.bound(fragment.id).filter(|known| known.to == to && self.still_fits(known)) {
             return Ok(known);
         }
-        let mut bound = self.bind(&format!("{QUERY}{}", fragment.text), fragment).map_err(told)?;
+        let mut bound = self.bind(&format!("{QUERY}{}", fragment.text), fragment).map_err(in_context)?;
         if let BoundStatement::Query { query, .. } = &bound.prepared.bound.statement
             && let ([column], Some([expr])) = (query.columns.as_slice(), only_row(&query.plan))
             && bound.prepared.bound.locking.is_empty()

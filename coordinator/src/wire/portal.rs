@@ -107,9 +107,9 @@ pub(super) fn describe(connection: &mut Connection, columns: &[OutputColumn], fo
             out.put_u8(0);
             out.put_u32(table);
             out.put_i16(attnum);
-            out.put_u32(column.ty.told_oid().0);
+            out.put_u32(column.ty.reported_oid().0);
             out.put_i16(if column.ty.is_array { -1 } else { column.ty.scalar.width() });
-            out.put_i32(column.ty.told_typmod());
+            out.put_i32(column.ty.reported_typmod());
             out.put_i16(i16::from(formats.is_binary(at)));
         }
         Ok(())

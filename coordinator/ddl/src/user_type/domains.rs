@@ -55,8 +55,8 @@ pub(crate) async fn create(session: &mut SessionState, name: &ObjectName, column
             name: name.clone(),
             display_name: display_name(&schema, &name),
             of_arrays: named.ty.is_array,
-            told: named.ty.told_oid(),
-            typmod: Some(named.ty.told_typmod()),
+            reported_oid: named.ty.reported_oid(),
+            typmod: Some(named.ty.reported_typmod()),
         });
         let mut domain = Domain { base: named.ty, over, default: None, not_null: false, checks: Vec::new(), alias: Some(alias) };
         let says = |wanted: &ColumnOption| column.options.iter().any(|option| option.option == *wanted);

@@ -80,7 +80,7 @@ pub(crate) fn user_schema(reading: &Reading<'_>, ty: SqlType) -> Datum {
 
 /// The type that a domain is made over, with the domain; any other type is itself.
 pub(crate) fn beneath_domain(reading: &Reading<'_>, ty: SqlType) -> (SqlType, Option<Arc<UserType>>) {
-    let domain = reading.catalog.user_types().by_oid(ty.oid()).filter(|_| ty.told_oid() != ty.oid());
+    let domain = reading.catalog.user_types().by_oid(ty.oid()).filter(|_| ty.reported_oid() != ty.oid());
     match domain.and_then(|domain| Some((domain, domain.domain()?))) {
         Some((domain, definition)) => (definition.base, Some(Arc::clone(domain))),
         None => (ty, None),
