@@ -43,6 +43,10 @@ const ENDLESS: &[&str] = &[
     "select count(*) from generate_series(1, 1000000000) i where (select i from generate_series(1, i) j order by j limit 1) = 0",
     "select repeat('a', 10000000) like '%' || repeat('a', 100000) || 'b'",
     "select repeat(md5('a'), 3000000) ~ '([0-9a-f]{1,200}){1,100}[x-z]'",
+    r"select repeat('é', 1000000) ~ '(é{1,200}){1,100}\yé'",
+    "select regexp_match(repeat('a', 300000), repeat('(a*)', 1000))",
+    "select count(*) from (select i from generate_series(1, 100000000000) i order by -i offset 1) s",
+    "select count(*) from (select i from generate_series(1, 100000000000) i group by i) s",
     "select array_fill(1, array[300000]) && array_fill(2, array[300000])",
     "select count(factorial(30000 + i % 2)) from generate_series(1, 1000000) i",
     "select count(power(1.5 + i % 9, 1000.123456789)) from generate_series(1, 1000000000) i",
@@ -262,8 +266,36 @@ fn long_regular_expression_searches_find_the_same_matches() {
         assert_eq!(client.value(&sql(1)).unwrap().unwrap_or_default(), expected);
         assert_eq!(client.value(&sql(300_000)).unwrap().unwrap_or_default(), expected);
     }
+    // Groups of a match that is itself long, and word boundaries next to letters that are not ASCII.
+    for pattern in ["(é*)(é?x)( ?)(y)?", r"\m(é+)(é)x\M", r"é\Y(é?)x\y", r"\m(é|éé)é*(x)", r"\Mé"] {
+        let sql = |filler: usize| {
+            let groups = format!("regexp_match(' ' || repeat('é', {filler}) || 'x ', '{pattern}z{{0,255}}z{{0,255}}z{{0,255}}')");
+            format!("select array_agg(length(g) % 10) from unnest({groups}) g")
+        };
+        assert_eq!(client.value(&sql(100_000)).unwrap(), client.value(&sql(10)).unwrap(), "{pattern}");
+    }
     let replaced = "select btrim(regexp_replace('xa' || repeat(' ', 300000) || 'aab', '^x|a+z{0,255}z{0,255}z{0,255}', '-', 'g')) = '--' || repeat(' ', 300000) || '-b'";
     assert_eq!(client.value(replaced).unwrap().as_deref(), Some("t"));
+}
+
+#[test]
+fn functions_of_large_values_give_the_same_results() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_partita, mut client) = started(directory.path());
+    // As a constant, in a plan, and in a statement by key.
+    for (count, from) in [("2500000", ""), ("2499999 + v", "from small"), ("2499999 + v", "from small where id = 1")] {
+        let large = format!("repeat('ab', {count})");
+        let sql = format!(
+            "select concat_ws(' ', md5({large}), left(encode(sha256({large}::bytea), 'hex'), 8), length({large} || 'é'), {large} || null is null,
+                 {large} like 'a%b_b', {large} not like '%b%c%', right(rpad({large}, 5000003, 'éx'), 4)) {from}"
+        );
+        assert_eq!(client.value(&sql).unwrap().as_deref(), Some("0e3c5a857e7fe4bd8fe4689b94f8f3f7 16f12bf2 5000001 t t t béxé"), "{sql}");
+    }
+    let of_variable = "create function f() returns text language plpgsql as
+        $$ declare s text := repeat('ab', 2500000); n int; begin s := s || 'é'; select length(s) + v into n from small; return right(s, 2) || n; end $$";
+    client.execute(of_variable).unwrap();
+    assert_eq!(client.value("select f()").unwrap().as_deref(), Some("bé5000002"));
+    assert_eq!(failure(&mut client, "select split_part(repeat('ab', 2500000), 'a', 0)").0, "22023");
 }
 
 #[test]
