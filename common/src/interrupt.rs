@@ -7,14 +7,19 @@
 //!   failures) may swallow an interrupt. No panic hook runs.
 //! - If the work has held its thread for [`SLICE`], the runtime's other tasks, its timers and its I/O move to another thread.
 //!
+//! A long step that can have no check inside is [`detached`]: it runs on another thread, and an interrupted statement does not wait for it.
+//!
 //! Invariant: a check stands only where dropping the caller's locals leaves shared state intact. The initialiser of a `LazyLock`, which unwinding
 //! would poison, uses [`uninterrupted`] if it can reach a check. Outside [`run`] a check does nothing.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -36,9 +41,15 @@ const STRIDE_MAX: u32 = 32;
 const STRIDE_TIME: Duration = Duration::from_micros(100);
 
 /// Says whether work must end. Once raised, it stays raised.
-pub trait Signal: Send + Sync {
+pub trait Signal: Any + Send + Sync {
     /// Called about once per [`SLICE`] by each thread that works under the signal.
     fn is_raised(&self) -> bool;
+}
+
+impl Signal for AtomicBool {
+    fn is_raised(&self) -> bool {
+        self.load(Ordering::Relaxed)
+    }
 }
 
 /// The work was ended by its signal.
@@ -221,6 +232,37 @@ pub fn check_before_long_step() {
     check_at(now);
 }
 
+/// Runs a step of milliseconds or more on another thread, and is an interruption point for as long as that takes.
+///
+/// An interrupted caller abandons the step, which goes on to its next check or its end. So the step must have no effect but its result, and must not
+/// depend on the caller's thread-local state.
+pub fn detached<T: Send + 'static>(step: impl FnOnce() -> T + Send + 'static) -> T {
+    if !is_under_signal() || !tasks::may_block_here() {
+        return step();
+    }
+    check_now();
+    let (abandoned, (sender, receiver)) = (Arc::new(AtomicBool::new(false)), sync_channel(1));
+    let signal = Arc::clone(&abandoned) as Arc<dyn Signal>;
+    tasks::spawn_blocking(move || drop(sender.send(catch_unwind(AssertUnwindSafe(|| run(signal, step))))));
+    let signals = SIGNALS.with_borrow(Vec::clone);
+    let ended = tasks::block_here(|| {
+        loop {
+            match receiver.recv_timeout(SLICE) {
+                Err(RecvTimeoutError::Timeout) if !signals.iter().any(|signal| signal.is_raised()) => {}
+                ended => break ended,
+            }
+        }
+    });
+    match ended {
+        Ok(Ok(Ok(value))) => value,
+        Ok(Err(panic)) => resume_unwind(panic),
+        Ok(Ok(Err(Interrupted))) | Err(_) => {
+            abandoned.store(true, Ordering::Relaxed);
+            unwind()
+        }
+    }
+}
+
 /// Interruption points for a loop whose steps may take any time: slow steps are each checked, fast ones in groups.
 #[derive(Debug, Default)]
 pub struct Pace {
@@ -276,21 +318,10 @@ fn check_at(now: Instant) {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicBool, Ordering};
-
     use super::*;
 
-    #[derive(Default)]
-    struct Flag(AtomicBool);
-
-    impl Signal for Flag {
-        fn is_raised(&self) -> bool {
-            self.0.load(Ordering::Relaxed)
-        }
-    }
-
-    fn flag(is_raised: bool) -> Arc<Flag> {
-        Arc::new(Flag(AtomicBool::new(is_raised)))
+    fn flag(is_raised: bool) -> Arc<AtomicBool> {
+        Arc::new(AtomicBool::new(is_raised))
     }
 
     fn spin() {
@@ -312,9 +343,27 @@ mod tests {
         let signal = flag(false);
         let raised = Arc::clone(&signal);
         let work = tasks::spawn("work", async move {
-            tasks::spawn("raise", async move { raised.0.store(true, Ordering::Relaxed) });
+            tasks::spawn("raise", async move { raised.store(true, Ordering::Relaxed) });
             run(signal, spin)
         });
         assert_eq!(work.await.unwrap(), Err(Interrupted));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn an_interrupted_caller_abandons_a_detached_step() {
+        assert_eq!(run(flag(false), || detached(|| 7)), Ok(7));
+        assert!(catch_unwind(|| run(flag(false), || detached::<()>(|| panic!("a fault")))).is_err());
+
+        let (signal, (resume, resumed), (running, ended)) = (flag(false), sync_channel::<()>(1), sync_channel::<()>(1));
+        let raised = Arc::clone(&signal);
+        let step = move || {
+            let _running = running;
+            raised.store(true, Ordering::Relaxed);
+            resumed.recv().unwrap();
+            spin();
+        };
+        assert_eq!(run(signal, || detached(step)), Err(Interrupted));
+        resume.send(()).unwrap();
+        assert_eq!(ended.recv_timeout(Duration::from_secs(60)), Err(RecvTimeoutError::Disconnected));
     }
 }

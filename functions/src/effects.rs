@@ -21,10 +21,15 @@ pub fn needs_guard(expr: &Expr) -> bool {
     has_part(expr, |part| match part {
         Expr::ScalarFunction(call) => {
             let function = call.func.inner().downcast_ref::<LiftedFunction>();
-            function.is_some_and(|function| !function.is_key() && !UNGUARDED.iter().any(|name| function.is(name)))
+            function.is_some_and(|function| !is_unguarded(function))
         }
         _ => false,
     })
+}
+
+fn is_unguarded(function: &LiftedFunction) -> bool {
+    let joins_texts = function.is("||") && function.arg_types().iter().all(|ty| ty.scalar == Scalar::Text && !ty.is_array);
+    function.is_key() || joins_texts || UNGUARDED.iter().any(|name| function.is(name))
 }
 
 /// Whether a step of an expression fails for everyday values: a division by what may be zero, a text that is read as another type, a user's function.

@@ -137,3 +137,13 @@ pub(crate) fn on_array(
         }
     }
 }
+
+/// Applies a kernel to all arguments as arrays; constants in, constant out.
+pub(crate) fn on_arrays(
+    args: &ScalarFunctionArgs,
+    kernel: impl FnOnce(&[ArrayRef]) -> DataFusionResult<ArrayRef>,
+) -> DataFusionResult<ColumnarValue> {
+    let constant = args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
+    let result = kernel(&ColumnarValue::values_to_arrays(&args.args)?)?;
+    Ok(if constant { ColumnarValue::Scalar(ScalarValue::try_from_array(&result, 0)?) } else { ColumnarValue::Array(result) })
+}

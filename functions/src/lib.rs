@@ -11,6 +11,7 @@
 //! | [`typed_expr`], `literals`, [`collation`], `set_returning` | expressions with their SQL types and collations |
 //! | [`context`], [`routines`], [`user_casts`] | the session's settings and parameters, and its user-defined functions, operators and casts |
 //! | [`effects`] | which expressions may fail or have side effects |
+//! | [`large_values`] | how a statement is interrupted while it computes with one huge value |
 //! | `kernels`, [`sizes`], [`error`] | loops over columns, limits on the size of results, errors |
 //!
 //! Definitions do not depend on `resolve`. One that needs a cast or another operator asks the `definition::Resolver` that it is given.
@@ -30,6 +31,7 @@ pub mod effects;
 pub mod error;
 mod family;
 mod kernels;
+pub mod large_values;
 mod library;
 mod lifted;
 mod literals;
@@ -45,3 +47,4 @@ mod windows;
 
 pub use effects::is_required_row;
 pub use library::system::catalog_information::{CURSOR_ROW_KEY, CURSOR_ROW_TABLE, cursor_row_key, cursor_row_table, required_row};
+pub use library::text::operators::{with_native_operators, with_own_operators};

@@ -42,6 +42,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
         datetime::timetz::definitions(),
         enums::definitions(),
         text::formatting::definitions(),
+        text::operators::definitions(),
         geometry_subscripts::definitions(),
         system::catalog_records::definitions(),
         geometry::definitions(),

@@ -31,6 +31,7 @@ use types::system::object_names;
 use crate::context::settings_of;
 use crate::definition::{Args, Body, Call, Definition, WaitFn};
 use crate::error::{internal, raise, raise_row};
+use crate::large_values::{LARGE_BYTES, has_large_value};
 use crate::routines::Invocation;
 use crate::sizes::ResultSize;
 
@@ -38,7 +39,7 @@ use crate::sizes::ResultSize;
 const ROWLESS_TICKS: usize = 64;
 
 /// A definition with the SQL types of its arguments and result.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct LiftedFunction {
     /// Unique: the definition's key and, where that does not tell them, the types. See [`crate::udf_names`].
     name: String,
@@ -233,7 +234,7 @@ impl LiftedFunction {
         let never = self.definition.strict && args.args.iter().any(|a| matches!(a, ColumnarValue::Scalar(s) if s.is_null()));
         if never {
             let nulls = new_null_array(&self.arrow_type(&[]), rows);
-            return self.answer(nulls, constant);
+            return answer(nulls, constant);
         }
         let (mut results, mut size) = (Vec::with_capacity(rows), ResultSize::default());
         let mut pace = Pace::default();
@@ -250,17 +251,40 @@ impl LiftedFunction {
             }
             results.push(self.or_void(self.row(body, &values, call).and_then(|value| size.add(value)).map_err(raise)?));
         }
-        let array: Arc<dyn Array> = match self.row_of_set() {
-            Some(row) => Arc::new(lists_from(row, &results).map_err(raise_row)?),
-            None => array_from(self.result, &results).map_err(raise_row)?,
+        let (row_of_set, result, is_large) = (self.row_of_set(), self.result, size.bytes() >= LARGE_BYTES * rows.max(1));
+        // A column is shared by those who use it, and a constant is copied.
+        let constant = constant && !(is_large && args.number_rows == 1);
+        let column = move || {
+            let array: Arc<dyn Array> = match row_of_set {
+                Some(row) => Arc::new(lists_from(row, &results).map_err(raise_row)?),
+                None => array_from(result, &results).map_err(raise_row)?,
+            };
+            answer(array, constant)
         };
-        self.answer(array, constant)
+        if is_large { interrupt::detached(column) } else { column() }
     }
 
-    #[allow(clippy::unused_self, reason = "it ends lift")]
-    fn answer(&self, array: Arc<dyn Array>, constant: bool) -> DataFusionResult<ColumnarValue> {
-        if constant { Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&array, 0)?)) } else { Ok(ColumnarValue::Array(array)) }
+    fn invoke(&self, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
+        let call = self.call(&args.config_options);
+        let names = || self.names_objects().then(|| crate::context::catalog_of(call.config)).flatten().map(|catalog| catalog as _);
+        match self.definition.body {
+            Body::Row(body) => object_names::with(names(), || self.lift(body, &call, args)),
+            Body::Columns(body, _) => object_names::with(names(), || body(&call, args)),
+            Body::Routine { oid, returns_set } => self.run_routine(oid, returns_set, args),
+            Body::Build(_) => Err(internal(format!("{} is a rule, not a function", self.name))),
+            Body::Wait(_) | Body::Ask => Err(internal(format!("{} waits, and cannot be computed at once", self.name))),
+        }
     }
+
+    /// Whether a call has no effect but its result, so that an interrupted statement may abandon it.
+    fn only_computes(&self) -> bool {
+        self.definition.volatility != datafusion::logical_expr::Volatility::Volatile
+            && matches!(self.definition.body, Body::Row(_) | Body::Columns(..))
+    }
+}
+
+fn answer(array: Arc<dyn Array>, constant: bool) -> DataFusionResult<ColumnarValue> {
+    if constant { Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&array, 0)?)) } else { Ok(ColumnarValue::Array(array)) }
 }
 
 impl ScalarUDFImpl for LiftedFunction {
@@ -296,15 +320,11 @@ impl ScalarUDFImpl for LiftedFunction {
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
         interrupt::ticks(ROWLESS_TICKS + args.number_rows);
-        let call = self.call(&args.config_options);
-        let names = || self.names_objects().then(|| crate::context::catalog_of(call.config)).flatten().map(|catalog| catalog as _);
-        match self.definition.body {
-            Body::Row(body) => object_names::with(names(), || self.lift(body, &call, &args)),
-            Body::Columns(body, _) => object_names::with(names(), || body(&call, &args)),
-            Body::Routine { oid, returns_set } => self.run_routine(oid, returns_set, &args),
-            Body::Build(_) => Err(internal(format!("{} is a rule, not a function", self.name))),
-            Body::Wait(_) | Body::Ask => Err(internal(format!("{} waits, and cannot be computed at once", self.name))),
+        if self.only_computes() && args.args.iter().any(has_large_value) {
+            let function = self.clone();
+            return interrupt::detached(move || function.invoke(&args));
         }
+        self.invoke(&args)
     }
 }
 

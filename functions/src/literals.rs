@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use common::columns::{array_from, cell};
+use common::columns::cell;
 use common::datum::Datum;
 use common::numeric::Numeric;
 use common::types::{Scalar, SqlType};
@@ -14,12 +14,13 @@ use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, Volatili
 
 use crate::context::ExprContext;
 use crate::error::{FunctionError, Result};
+use crate::large_values::{column_of, into_scalar};
 use crate::typed_expr::{DECIMAL128_DIGITS, DecimalForm, TypedExpr};
 
 /// A constant as DataFusion carries it, in the Arrow form of `ty`; for binding parameters.
 pub fn scalar_value(value: &Datum, ty: SqlType) -> Result<ScalarValue> {
-    let array = array_from(ty, [value]).map_err(|_| FunctionError::Internal(format!("a value is no {ty}")))?;
-    ScalarValue::try_from_array(&array, 0).map_err(|e| FunctionError::Internal(e.to_string()))
+    let array = column_of(value, ty).map_err(|_| FunctionError::Internal(format!("a value is no {ty}")))?;
+    into_scalar(ColumnarValue::Array(array)).map_err(|e| FunctionError::Internal(e.to_string()))
 }
 
 /// A constant in the Arrow form of its type. A value that is none of the type becomes NULL.
@@ -66,9 +67,9 @@ pub(crate) fn fold(call: TypedExpr) -> TypedExpr {
         return_field: Arc::new(Field::new("", call.arrow(), true)),
         config_options: Arc::clone(&CONFIG),
     });
-    match answer {
-        Ok(ColumnarValue::Scalar(value)) => TypedExpr { expr: Expr::Literal(value, None), ..call },
-        _ => call,
+    match answer.and_then(into_scalar) {
+        Ok(value) => TypedExpr { expr: Expr::Literal(value, None), ..call },
+        Err(_) => call,
     }
 }
 

@@ -91,6 +91,10 @@ pub(crate) struct ResultSize {
 }
 
 impl ResultSize {
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Counts one more result. The first one exists already and may have any size that a value can have.
     pub(crate) fn add(&mut self, value: Datum) -> Result<Datum, ValueError> {
         if matches!(value, Datum::Text(_) | Datum::Bytea(_) | Datum::Array(_)) {

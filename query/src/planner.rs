@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use common::datum::Datum;
 use common::error::{Report, SqlError};
+use common::interrupt;
 use common::types::SqlType;
 use datafusion::common::{ParamValues, ScalarValue};
 use datafusion::error::Result;
@@ -14,7 +15,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
 use functions::context::CatalogExtension;
 use functions::effects::plan_has_part;
-use functions::resolve;
+use functions::{large_values, resolve};
 use futures::StreamExt;
 use rpc::worker_api::BatchStream;
 
@@ -114,9 +115,11 @@ impl Planner {
     ) -> Result<LogicalPlan, Report> {
         let scalars: Result<Vec<ScalarValue>, Report> =
             types.iter().zip(values).map(|(ty, value)| resolve::scalar_value(value, *ty).map_err(|e| e.report())).collect();
-        let bound = plan.with_param_values(ParamValues::from(scalars?)).map_err(|e| report(&e))?;
-        let state = self.state_for(context);
-        self.simplifier.optimize(bound, &state, |_, _| {}).map_err(|e| report(&e))
+        let (scalars, state, simplifier) = (ParamValues::from(scalars?), self.state_for(context), Arc::clone(&self.simplifier));
+        let bind = move || simplifier.optimize(plan.with_param_values(scalars)?, &state, |_, _| {});
+        // DataFusion copies each value several times.
+        let bound = if values.iter().any(large_values::is_large) { interrupt::detached(bind) } else { bind() };
+        bound.map_err(|e| report(&e))
     }
 
     /// The operators.

@@ -6,9 +6,8 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, RecordBatch, RecordBatchOptions};
+use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, Schema};
-use common::columns;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::types::SqlType;
@@ -16,10 +15,11 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, TableReference};
 use datafusion::execution::context::ExecutionProps;
+use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
-use datafusion::logical_expr::{ColumnarValue, Expr};
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use functions::context::{CatalogExtension, CatalogLookup, SessionSettings};
+use functions::large_values::{column_of, copied, into_datum};
 
 /// The qualifier of parameters among the columns of the one-row batch.
 const PARAMETERS: &str = "$";
@@ -145,26 +145,19 @@ impl RowExpression {
             Source::Parameter(at) => &parameters[at],
         };
         let (schema, inputs, expr) = match &self.compiled {
-            Compiled::Value(source) => return Ok(value(*source).clone()),
-            Compiled::Constant(constant) => return Ok(constant.clone()),
+            Compiled::Value(source) => return Ok(copied(value(*source))),
+            Compiled::Constant(constant) => return Ok(copied(constant)),
             Compiled::Computed { schema, inputs, expr } => (schema, inputs, expr),
         };
         let mut arrays = Vec::with_capacity(inputs.len());
         for (source, ty) in inputs {
-            arrays.push(columns::array_from(*ty, std::iter::once(value(*source))).map_err(|e| e.report())?);
+            arrays.push(column_of(value(*source), *ty).map_err(|e| e.report())?);
         }
         let options = RecordBatchOptions::new().with_row_count(Some(1));
         let batch = RecordBatch::try_new_with_options(Arc::clone(schema), arrays, &options)
             .map_err(|e| Report::internal(format!("a row does not fit its expression: {e}")))?;
         let result = expr.evaluate(&batch).map_err(|e| crate::errors::report(&e))?;
-        let array = match result {
-            ColumnarValue::Array(array) => array,
-            ColumnarValue::Scalar(scalar) => scalar.to_array().map_err(|e| crate::errors::report(&e))?,
-        };
-        if array.is_empty() {
-            return Ok(Datum::Null);
-        }
-        columns::cell(&array, 0, self.ty).map_err(|e| e.report())
+        into_datum(result, self.ty).map_err(|e| crate::errors::report(&e))
     }
 
     /// Whether a condition holds: NULL does not.

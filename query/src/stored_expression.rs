@@ -46,7 +46,8 @@ pub fn encode(expr: &Expr) -> Result<Bytes, Report> {
     if let Some(name) = unknown {
         return Err(Report::unsupported(format!("an index that computes {name}")));
     }
-    let node = to_proto::serialize_expr(expr, &ExpressionCodec).map_err(|e| Report::unsupported(format!("an index on {expr}: {e}")))?;
+    let stored = functions::with_native_operators(expr.clone()).map_err(|e| report(&e))?;
+    let node = to_proto::serialize_expr(&stored, &ExpressionCodec).map_err(|e| Report::unsupported(format!("an index on {expr}: {e}")))?;
     Ok(node.encode_to_vec().into())
 }
 
@@ -54,7 +55,8 @@ pub fn encode(expr: &Expr) -> Result<Bytes, Report> {
 pub fn decode(code: &[u8]) -> Result<Expr, Report> {
     let malformed = |e: &dyn fmt::Display| Report::internal(format!("an index's expression cannot be read: {e}"));
     let node = LogicalExprNode::decode(code).map_err(|e| malformed(&e))?;
-    from_proto::parse_expr(&node, &TaskContext::default(), &ExpressionCodec).map_err(|e| malformed(&e))
+    let stored = from_proto::parse_expr(&node, &TaskContext::default(), &ExpressionCodec).map_err(|e| malformed(&e))?;
+    functions::with_own_operators(stored).map_err(|e| malformed(&e))
 }
 
 /// The places in the stored row that an expression reads.

@@ -8,6 +8,7 @@ mod brackets;
 pub mod functions;
 mod groups;
 mod long_search;
+mod nfa_search;
 mod parser;
 mod posix;
 mod syntax;
@@ -20,6 +21,7 @@ use std::sync::{Arc, OnceLock};
 use common::interrupt;
 use common::sqlstate::SqlState;
 use regex_automata::{Anchored, Input, meta};
+use regex_syntax::hir::Hir;
 
 use crate::error::ValueError;
 use crate::regexp::automaton::Budget;
@@ -29,6 +31,7 @@ use crate::regexp::syntax::{Node, Preference};
 use crate::text::letters::Letters;
 use crate::text::strings::BYTES_PER_TICK;
 use long_search::LongSearcher;
+use nfa_search::NfaSearcher;
 
 /// A thread keeps so many compiled expressions.
 const CACHED_MAX: usize = 32;
@@ -39,6 +42,8 @@ const STEPS_MAX: usize = 1 << 30;
 /// The length of a text times the size of the expression, both in bytes, up to which a search needs no interruption point: at worst 0.1 s.
 const SHORT_SEARCH_MAX: usize = 1 << 30;
 const WORK_PER_TICK: usize = 1 << 14;
+/// The expanded size up to which an expression is compiled in some milliseconds.
+const SHORT_COMPILE_MAX: usize = 1 << 13;
 
 /// The letters of a function's flags argument.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -97,6 +102,8 @@ pub struct Regexp {
     size: usize,
     /// Made for the first search that may take long; `None` when the expression has no lazy DFA.
     long_searcher: OnceLock<Option<LongSearcher>>,
+    /// Made for the first long search that a lazy DFA cannot make.
+    nfa_searcher: OnceLock<Option<NfaSearcher>>,
     /// Where the searcher finds something, there is a match.
     is_exact: bool,
     /// `None` where the searcher's match is the one. Made when it is first needed.
@@ -135,11 +142,14 @@ impl Regexp {
         let parsed = parse(pattern, flags.options)?;
         let is_exact = !parsed.node.has(&|node| matches!(node, Node::Look { .. } | Node::BackReference { .. }));
         let is_plain = is_exact && !parsed.node.has(&is_choice);
-        let config = meta::Config::new().nfa_size_limit(Some(COMPILED_MAX)).hybrid_cache_capacity(COMPILED_MAX / 8);
-        let searcher = meta::Builder::new().configure(config).build_from_hir(&parsed.node.to_hir(is_plain)).map_err(|_| too_complex())?;
+        let searcher = compiled(&parsed.node, is_plain, |expression| {
+            let config = meta::Config::new().nfa_size_limit(Some(COMPILED_MAX)).hybrid_cache_capacity(COMPILED_MAX / 8);
+            meta::Builder::new().configure(config).build_from_hir(expression).ok()
+        });
+        let searcher = searcher.ok_or_else(too_complex)?;
         interrupt::check();
-        let (size, long_searcher) = (searcher.memory_usage(), OnceLock::new());
-        Ok(Self { searcher, size, long_searcher, is_exact, dealer: (!is_plain).then(OnceLock::new), parsed })
+        let (size, long_searcher, nfa_searcher) = (searcher.memory_usage(), OnceLock::new(), OnceLock::new());
+        Ok(Self { searcher, size, long_searcher, nfa_searcher, is_exact, dealer: (!is_plain).then(OnceLock::new), parsed })
     }
 
     /// How many groups the expression has.
@@ -150,7 +160,7 @@ impl Regexp {
     /// Whether it matches anywhere.
     pub fn is_match(&self, text: &str) -> Result<bool, ValueError> {
         let input = Input::new(text).earliest(true);
-        let is_found = self.long_search(&input).map_or_else(|| self.searcher.is_match(text), |found| found.is_some());
+        let is_found = if self.may_take_long(&input) { self.search(&input).is_some() } else { self.searcher.is_match(text) };
         Ok(is_found && (self.is_exact || self.find_at(text, 0)?.is_some()))
     }
 
@@ -171,31 +181,55 @@ impl Regexp {
     }
 
     fn search(&self, input: &Input<'_>) -> Option<Range<usize>> {
-        self.long_search(input).unwrap_or_else(|| self.searcher.search(input).map(|found| found.range()))
-    }
-
-    /// The result of a search that may take long; `None` leaves the search to the searcher.
-    fn long_search(&self, input: &Input<'_>) -> Option<Option<Range<usize>>> {
-        let work = input.get_span().len().saturating_mul(self.size);
-        if work <= SHORT_SEARCH_MAX {
-            interrupt::ticks(1 + input.get_span().len() / BYTES_PER_TICK + work / WORK_PER_TICK);
-            return None;
+        if !self.may_take_long(input) {
+            return self.searcher.search(input).map(|found| found.range());
         }
-        self.long_searcher.get_or_init(|| LongSearcher::new(&self.parsed.node.to_hir(self.dealer.is_none()))).as_ref()?.search(input)
+        self.search_by_dfa(input).unwrap_or_else(|| self.search_groups(input).map(|found| found.whole))
     }
 
     fn find_plain(&self, input: &Input<'_>) -> Option<Match> {
         if self.groups() == 0 {
             return Some(Match { whole: self.search(input)?, groups: Vec::new() });
         }
-        let mut captures = self.searcher.create_captures();
-        match self.long_search(input) {
-            Some(whole) => self.searcher.search_captures(&input.clone().range(whole?).anchored(Anchored::Yes), &mut captures),
-            None => self.searcher.search_captures(input, &mut captures),
+        match self.may_take_long(input).then(|| self.search_by_dfa(input)).flatten() {
+            Some(whole) => self.search_groups(&input.clone().range(whole?).anchored(Anchored::Yes)),
+            None => self.search_groups(input),
         }
-        let group = |number: usize| captures.get_group(number).map(|span| span.range());
-        Some(Match { whole: group(0)?, groups: (1..=self.groups()).map(group).collect() })
     }
+
+    /// Whether a search needs interruption points inside. This is the one before it.
+    fn may_take_long(&self, input: &Input<'_>) -> bool {
+        let work = input.get_span().len().saturating_mul(self.size);
+        interrupt::ticks(1 + input.get_span().len() / BYTES_PER_TICK + work / WORK_PER_TICK);
+        work > SHORT_SEARCH_MAX
+    }
+
+    /// The result of a long search; `None` when a lazy DFA cannot tell.
+    fn search_by_dfa(&self, input: &Input<'_>) -> Option<Option<Range<usize>>> {
+        self.long_searcher.get_or_init(|| compiled(&self.parsed.node, self.dealer.is_none(), LongSearcher::new)).as_ref()?.search(input)
+    }
+
+    fn search_groups(&self, input: &Input<'_>) -> Option<Match> {
+        let with_groups = |group: &dyn Fn(usize) -> Option<Range<usize>>| {
+            Some(Match { whole: group(0)?, groups: (1..=self.groups()).map(group).collect() })
+        };
+        if self.may_take_long(input)
+            && let Some(searcher) = self.nfa_searcher.get_or_init(|| compiled(&self.parsed.node, self.dealer.is_none(), NfaSearcher::new))
+        {
+            let slots = searcher.search(input)?;
+            let slot = |index: usize| slots.get(index).copied().flatten();
+            return with_groups(&|number| Some(slot(2 * number)?..slot(2 * number + 1)?));
+        }
+        let mut captures = self.searcher.create_captures();
+        self.searcher.search_captures(input, &mut captures);
+        with_groups(&|number| captures.get_group(number).map(|span| span.range()))
+    }
+}
+
+/// What `compile` makes of an expression. The `regex` crates' compiler has no interruption point.
+fn compiled<T: Send + 'static>(node: &Node, greedy: bool, compile: fn(&Hir) -> T) -> T {
+    let expression = node.to_hir(greedy);
+    if node.expanded_size() <= SHORT_COMPILE_MAX { compile(&expression) } else { interrupt::detached(move || compile(&expression)) }
 }
 
 /// Whether the first match in the order of branches may be another one than PostgreSQL's. Where only single characters are repeated, all greedily, one match

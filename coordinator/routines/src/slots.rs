@@ -4,6 +4,7 @@ use common::composites::RowType;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::types::{Scalar, SqlType};
+use functions::large_values::copied;
 use types::value::record_text;
 
 /// What a variable can hold now.
@@ -69,7 +70,7 @@ impl Slot {
     /// The whole value.
     pub(super) fn whole(&self) -> Result<Datum, Report> {
         match self {
-            Self::Value(_, value) => Ok(value.clone()),
+            Self::Value(_, value) => Ok(copied(value)),
             Self::Row(Some(row), Some(values)) => {
                 record_text::of_values(row.definition(), values.iter().cloned()).map_err(|error| error.report())
             }

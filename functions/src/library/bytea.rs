@@ -1,11 +1,16 @@
 //! Functions and operators over byte strings, hashes, and uuid.
 
 use common::datum::Datum;
+use common::interrupt;
 use md5::Digest as _;
 use sha2::digest::Digest;
 use types::text::{bytes, encodings};
 
 use crate::definition::{Definition, row, text};
+
+/// Bytes that are hashed in the time of one [`interrupt::tick`], and between two interruption points.
+const BYTES_PER_TICK: usize = 64;
+const PIECE_BYTES: usize = 1 << 16;
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = vec![
@@ -26,10 +31,10 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("get_bit(bytea,int8) int4", |a| Ok(Datum::Int4(bytes::get_bit(a.bytes(0)?, a.int8(1)?)?))),
         row("set_bit(bytea,int8,int4) bytea", |a| Ok(bytea(bytes::set_bit(a.bytes(0)?, a.int8(1)?, a.int4(2)?)?))),
         row("bit_count(bytea) int8", |a| Ok(Datum::Int8(bytes::bit_count(a.bytes(0)?)))),
-        row("sha224(bytea) bytea", |a| Ok(bytea(sha2::Sha224::digest(a.bytes(0)?).as_slice()))),
-        row("sha256(bytea) bytea", |a| Ok(bytea(sha2::Sha256::digest(a.bytes(0)?).as_slice()))),
-        row("sha384(bytea) bytea", |a| Ok(bytea(sha2::Sha384::digest(a.bytes(0)?).as_slice()))),
-        row("sha512(bytea) bytea", |a| Ok(bytea(sha2::Sha512::digest(a.bytes(0)?).as_slice()))),
+        row("sha224(bytea) bytea", |a| Ok(sha::<sha2::Sha224>(a.bytes(0)?))),
+        row("sha256(bytea) bytea", |a| Ok(sha::<sha2::Sha256>(a.bytes(0)?))),
+        row("sha384(bytea) bytea", |a| Ok(sha::<sha2::Sha384>(a.bytes(0)?))),
+        row("sha512(bytea) bytea", |a| Ok(sha::<sha2::Sha512>(a.bytes(0)?))),
         row("md5(bytea) text", |a| text(md5_of(a.bytes(0)?))),
         row("md5(text) text", |a| text(md5_of(a.text(0)?.as_bytes()))),
         row("gen_random_uuid() uuid", |_| Ok(Datum::Uuid(uuid::Uuid::new_v4().into_bytes()))).volatile(),
@@ -54,5 +59,13 @@ fn bytes_of(value: &[u8]) -> ::bytes::Bytes {
 }
 
 fn md5_of(value: &[u8]) -> String {
-    encodings::to_hex(md5::Md5::digest(value).as_slice())
+    encodings::to_hex(pieces(value).fold(md5::Md5::new(), |hash, piece| hash.chain_update(piece)).finalize().as_slice())
+}
+
+fn sha<D: Digest>(value: &[u8]) -> Datum {
+    bytea(pieces(value).fold(D::new(), |hash, piece| hash.chain_update(piece)).finalize().as_slice())
+}
+
+fn pieces(value: &[u8]) -> impl Iterator<Item = &[u8]> {
+    value.chunks(PIECE_BYTES).inspect(|piece| interrupt::ticks(piece.len() / BYTES_PER_TICK))
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod formatting;
 pub(super) mod kernels;
+pub(crate) mod operators;
 pub(crate) mod patterns;
 pub(super) mod regexps;
 pub(super) mod strings;

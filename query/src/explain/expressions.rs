@@ -195,6 +195,8 @@ fn function(unique: &str, args: &[Arc<dyn PhysicalExpr>]) -> String {
     match args {
         // Keys stand for the value in comparisons; conversions of a number's form change no value.
         [only] if plain.ends_with("_key") || plain == "numeric_bytes" => text(only),
+        [left, right] if plain == "~~" => format!("{} LIKE {}", operand(left), operand(right)),
+        [left, right] if plain == "!~~" => format!("{} NOT LIKE {}", operand(left), operand(right)),
         [left, right] if is_operator => format!("{} {plain} {}", operand(left), operand(right)),
         [left, right] if plain.starts_with("decimal_") => {
             let op = match plain {

@@ -21,6 +21,7 @@ use datafusion::logical_expr::{BinaryExpr, Case, Expr, ExprSchemable, LogicalPla
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use datafusion::physical_expr::create_physical_expr;
 use functions::effects::is_null_call;
+use functions::large_values::into_scalar;
 
 /// The rule.
 #[derive(Debug)]
@@ -67,7 +68,7 @@ pub(crate) fn computed(expr: &Expr, props: &ExecutionProps) -> Result<Expr> {
     let (schema, one) = (DFSchema::empty(), RecordBatchOptions::new().with_row_count(Some(1)));
     let row = RecordBatch::try_new_with_options(Arc::clone(schema.inner()), Vec::new(), &one)?;
     let value = create_physical_expr(expr, &schema, props, &PhysicalPlanningContext::default())?.evaluate(&row)?;
-    Ok(lit(ScalarValue::try_from_array(&value.into_array(1)?, 0)?))
+    into_scalar(value).map(lit)
 }
 
 /// The error of a constant that is left in an optimised plan: PostgreSQL tells it whether there are rows or not.
@@ -94,6 +95,20 @@ impl Simplifier {
     }
 
     pub(crate) fn simplify(&self, expr: Expr) -> Result<Transformed<Expr>> {
+        self.with_nested_constants_computed(expr)?.transform_data(|expr| self.simplify_parts(expr))
+    }
+
+    /// Computes nested calls of constants in one go. The inner values may be huge, and a literal is copied wherever it is used.
+    fn with_nested_constants_computed(&self, expr: Expr) -> Result<Transformed<Expr>> {
+        expr.transform_down(|part| {
+            if !is_nested_constant(&part)? {
+                return Ok(Transformed::no(part));
+            }
+            Ok(computed(&part, &self.props).map_or(Transformed::new(part, false, TreeNodeRecursion::Jump), Transformed::yes))
+        })
+    }
+
+    fn simplify_parts(&self, expr: Expr) -> Result<Transformed<Expr>> {
         expr.transform_up(|part| {
             if is_constant(&part)? {
                 return Ok(computed(&part, &self.props).map_or(Transformed::no(part), Transformed::yes));
@@ -177,14 +192,26 @@ impl Simplifier {
 
 /// Whether an expression computes something of literals alone.
 fn is_constant(expr: &Expr) -> Result<bool> {
+    Ok(computes(expr) && !expr.exists(|part| Ok(!std::ptr::eq(part, expr) && part.as_literal().is_none()))?)
+}
+
+/// Whether an expression computes something of literals alone in several steps, all of which need all their operands.
+fn is_nested_constant(expr: &Expr) -> Result<bool> {
+    let is_step = |part: &Expr| {
+        computes(part) && !matches!(part, Expr::BinaryExpr(BinaryExpr { op: Operator::And | Operator::Or, .. }) | Expr::InList(_))
+    };
+    Ok(is_step(expr) && !expr.exists(|part| Ok(!is_step(part) && part.as_literal().is_none()))? && !is_constant(expr)?)
+}
+
+/// Whether the value of an expression follows from those of its operands.
+fn computes(expr: &Expr) -> bool {
     use Expr as E;
-    let computes = match expr {
+    match expr {
         E::ScalarFunction(_) => !expr.is_volatile_node(),
         E::BinaryExpr(_) | E::Like(_) | E::Not(_) | E::Negative(_) | E::Cast(_) | E::InList(_) | E::IsNull(_) | E::IsNotNull(_) => true,
         E::IsTrue(_) | E::IsFalse(_) | E::IsUnknown(_) | E::IsNotTrue(_) | E::IsNotFalse(_) | E::IsNotUnknown(_) => true,
         _ => false,
-    };
-    Ok(computes && !expr.exists(|part| Ok(!std::ptr::eq(part, expr) && part.as_literal().is_none()))?)
+    }
 }
 
 /// NOT, as far inside as it goes.

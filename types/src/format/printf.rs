@@ -4,6 +4,7 @@ use common::sqlstate::SqlState;
 
 use crate::error::ValueError;
 use crate::text::quoting::{quote_ident, quote_literal};
+use crate::text::strings::append_repeated;
 
 /// The widest field; PostgreSQL counts in 32 bits and refuses what it cannot allocate.
 const WIDTH_MAX: usize = 0x3fff_ffff;
@@ -192,7 +193,7 @@ fn pad(out: &mut String, value: &str, width: usize, left: bool) -> Result<(), Va
     if left {
         out.push_str(value);
     }
-    out.extend(std::iter::repeat_n(' ', blanks));
+    append_repeated(out, " ", blanks);
     if !left {
         out.push_str(value);
     }

@@ -13,11 +13,14 @@ use std::collections::HashSet;
 use std::ops::Range;
 use std::slice::from_ref;
 
+use common::interrupt;
+
 use crate::error::ValueError;
 use crate::regexp::Match;
 use crate::regexp::automaton::{Automaton, Budget, Direction};
 use crate::regexp::parser::{Options, Parsed};
 use crate::regexp::syntax::{Count, Node, Preference};
+use crate::text::strings::BYTES_PER_TICK;
 
 /// The automata of one expression have no more states.
 const STATES_MAX: usize = 1 << 20;
@@ -194,6 +197,7 @@ impl<'a> Deal<'a> {
     /// Whether a stretch is a group's text, so many times.
     fn repeats(&self, group: usize, count: Count, stretch: Range<usize>) -> bool {
         let Some(group) = self.groups[group].clone() else { return false };
+        interrupt::ticks((group.len() + stretch.len()) / BYTES_PER_TICK);
         let (once, all) = (self.text[group].chars(), self.text[stretch].chars());
         let (length, whole) = (once.clone().count(), all.clone().count());
         let is_same =

@@ -90,6 +90,16 @@ impl Node {
         matches!(self, Self::BackReference { .. })
     }
 
+    /// The ranges of characters in it, with repetitions written out. Compiling takes time in proportion.
+    pub(crate) fn expanded_size(&self) -> usize {
+        match self {
+            Self::Atom(class) => class.ranges().len(),
+            Self::BackReference { like, .. } => like.expanded_size(),
+            Self::Repeat { inner, count, .. } => inner.expanded_size().saturating_mul(count.most.unwrap_or(count.least).max(1) as usize),
+            _ => self.parts().iter().map(Self::expanded_size).fold(1, usize::saturating_add),
+        }
+    }
+
     /// What matches all texts that this does, wherever they stand.
     pub(crate) fn anywhere(&self) -> Self {
         match self {

@@ -1,5 +1,6 @@
 //! Small and capital letters, without a language's rules.
 
+use common::interrupt;
 use icu_casemap::CaseMapper;
 
 /// Which characters are letters.
@@ -15,12 +16,12 @@ pub enum Letters {
 impl Letters {
     /// The text in capitals.
     pub fn to_upper(self, text: &str) -> String {
-        if text.is_ascii() { text.to_ascii_uppercase() } else { text.chars().map(|c| self.upper(c)).collect() }
+        if text.is_ascii() { text.to_ascii_uppercase() } else { characters(text).map(|c| self.upper(c)).collect() }
     }
 
     /// The text in small letters.
     pub fn to_lower(self, text: &str) -> String {
-        if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(|c| self.lower(c)).collect() }
+        if text.is_ascii() { text.to_ascii_lowercase() } else { characters(text).map(|c| self.lower(c)).collect() }
     }
 
     /// Each word with a capital first; words are made of letters and digits.
@@ -33,7 +34,7 @@ impl Letters {
                 self.upper(c)
             }
         };
-        text.chars().map(changed).collect()
+        characters(text).map(changed).collect()
     }
 
     /// A letter's capital, where that is one character.
@@ -48,4 +49,9 @@ impl Letters {
     fn knows(self, c: char) -> bool {
         self == Self::All || c.is_ascii()
     }
+}
+
+/// The characters of a text, with interruption points.
+pub(crate) fn characters(text: &str) -> impl Iterator<Item = char> {
+    text.chars().inspect(|_| interrupt::tick())
 }

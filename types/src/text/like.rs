@@ -6,7 +6,7 @@ use common::interrupt;
 use common::sqlstate::SqlState;
 
 use crate::error::ValueError;
-use crate::text::letters::Letters;
+use crate::text::letters::{Letters, characters};
 
 /// What patterns and texts of LIKE consist of: characters or bytes.
 trait Symbol: Copy + PartialEq {
@@ -29,10 +29,11 @@ impl Symbol for u8 {
 
 /// Whether a text is like a pattern whose escape character is the backslash.
 pub fn like(text: &str, pattern: &str) -> Result<bool, ValueError> {
-    if text.is_ascii() && pattern.is_ascii() {
+    // Only `_` has to know where a character ends.
+    if !pattern.contains('_') || text.is_ascii() && pattern.is_ascii() {
         return like_bytes(text.as_bytes(), pattern.as_bytes());
     }
-    let (text, pattern): (Vec<char>, Vec<char>) = (text.chars().collect(), pattern.chars().collect());
+    let (text, pattern): (Vec<char>, Vec<char>) = (characters(text).collect(), characters(pattern).collect());
     matches(&text, &pattern)
 }
 

@@ -45,15 +45,36 @@ impl<'t> TextBuffer<'t> {
         self.length += part.len();
         self.parts.push(part);
         if self.parts.len() == Self::PARTS_MAX {
-            self.parts.drain(..).for_each(|part| self.text.push_str(part));
+            self.parts.drain(..).for_each(|part| append(&mut self.text, part));
         }
         Ok(())
     }
 
     pub(crate) fn into_text(mut self) -> String {
         self.text.reserve_exact(self.length - self.text.len());
-        self.parts.into_iter().for_each(|part| self.text.push_str(part));
+        self.parts.into_iter().for_each(|part| append(&mut self.text, part));
         self.text
+    }
+}
+
+/// `push_str` with interruption points.
+pub fn append(text: &mut String, mut part: &str) {
+    while !part.is_empty() {
+        let (piece, rest) = part.split_at(part.floor_char_boundary(PIECE_BYTES));
+        interrupt::ticks(1 + piece.len() / BYTES_PER_TICK);
+        text.push_str(piece);
+        part = rest;
+    }
+}
+
+/// Appends a text so many times, with interruption points.
+pub(crate) fn append_repeated(text: &mut String, part: &str, count: usize) {
+    let end = text.len() + part.len() * count;
+    let piece = part.repeat(count.min(PIECE_BYTES.div_ceil(part.len().max(1))));
+    text.reserve(end - text.len());
+    while text.len() < end {
+        let length = piece.len().min(end - text.len());
+        append(text, &piece[..length]);
     }
 }
 
@@ -155,7 +176,10 @@ pub fn lpad(text: &str, wanted: i32, fill: &str) -> Result<String, ValueError> {
 /// Fills or cuts on the right, to a length.
 pub fn rpad(text: &str, wanted: i32, fill: &str) -> Result<String, ValueError> {
     let (keep, padding) = padding(text, wanted, fill)?;
-    Ok([&text[..keep], padding.as_str()].concat())
+    let mut padded = String::with_capacity(keep + padding.len());
+    append(&mut padded, &text[..keep]);
+    append(&mut padded, &padding);
+    Ok(padded)
 }
 
 /// Without any of the characters at the chosen ends.
@@ -204,12 +228,8 @@ pub fn repeat(text: &str, count: i32) -> Result<String, ValueError> {
     if length <= PIECE_BYTES {
         return Ok(text.repeat(count));
     }
-    let piece = text.repeat(PIECE_BYTES.div_ceil(text.len()));
-    let mut repeated = String::with_capacity(length);
-    while repeated.len() < length {
-        interrupt::check();
-        repeated.push_str(&piece[..piece.len().min(length - repeated.len())]);
-    }
+    let mut repeated = String::new();
+    append_repeated(&mut repeated, text, count);
     Ok(repeated)
 }
 

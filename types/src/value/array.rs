@@ -2,6 +2,7 @@
 
 use common::array::{Array, DIMENSIONS_MAX, Dimension, ELEMENTS_MAX, element_count};
 use common::datum::Datum;
+use common::interrupt::Pace;
 use common::sqlstate::SqlState;
 
 use crate::error::ValueError;
@@ -260,7 +261,8 @@ pub fn fill(value: &Datum, lengths: &[i32], lowers: Option<&[i32]>) -> Result<Ar
     let lower = |at: usize| lowers.and_then(|l| l.get(at)).copied().unwrap_or(1);
     let shape: Vec<Dimension> = lengths.iter().enumerate().map(|(at, length)| Dimension { length: *length, lower: lower(at) }).collect();
     let count = element_count(&shape).ok_or_else(too_large)?;
-    build(shape, vec![value.clone(); count])
+    let mut pace = Pace::default();
+    build(shape, std::iter::repeat_n(value, count).inspect(|_| pace.step()).cloned().collect())
 }
 
 /// The array without its last `count` items of the outer dimension.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int32Array, StringArray, StringBuilder};
 use datafusion::arrow::datatypes::Int32Type;
-use datafusion::common::ScalarValue;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
 use types::error::ValueError;
@@ -13,7 +12,7 @@ use types::text::strings;
 use crate::definition::{Call, Definition, columns};
 use crate::error::{Result, internal, raise};
 use crate::family::Family;
-use crate::kernels::on_array;
+use crate::kernels::{on_array, on_arrays};
 
 pub(crate) static FAMILY: Family = Family::new(definitions);
 
@@ -75,16 +74,6 @@ fn text_to_part(args: &ScalarFunctionArgs, function: fn(&str) -> &str) -> DataFu
         let parts: StringArray = texts(array)?.iter().map(|text| text.map(function)).collect();
         Ok(Arc::new(parts))
     })
-}
-
-/// Applies a kernel to all arguments as arrays; constants in, constant out.
-pub(crate) fn on_arrays(
-    args: &ScalarFunctionArgs,
-    kernel: impl FnOnce(&[ArrayRef]) -> DataFusionResult<ArrayRef>,
-) -> DataFusionResult<ColumnarValue> {
-    let constant = args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
-    let result = kernel(&ColumnarValue::values_to_arrays(&args.args)?)?;
-    Ok(if constant { ColumnarValue::Scalar(ScalarValue::try_from_array(&result, 0)?) } else { ColumnarValue::Array(result) })
 }
 
 fn integers(array: &ArrayRef) -> DataFusionResult<&Int32Array> {

@@ -7,19 +7,18 @@ use common::types::{Scalar, SqlType};
 use datafusion::arrow::array::{ArrayRef, BooleanArray};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DataFusionResult;
-use datafusion::logical_expr::expr::Like;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
 use types::error::ValueError;
 use types::regexp::{Flags, Regexp};
 use types::text::letters::Letters;
 use types::text::like;
 
-use super::kernels::{self, on_arrays, texts};
+use super::kernels::{self, texts};
 use crate::collation::in_language;
 use crate::definition::{BuildFn, Call, ColumnFn, Definition, RowFn, build, columns, row, text};
 use crate::error::{FunctionError, Result, internal, raise};
 use crate::family::Family;
-use crate::kernels::on_array;
+use crate::kernels::{on_array, on_arrays};
 use crate::literals::constant;
 use crate::typed_expr::TypedExpr;
 
@@ -68,10 +67,10 @@ pub(crate) fn definitions() -> Vec<Definition> {
     out
 }
 
-/// DataFusion's LIKE cannot be interrupted, and may take the length of the pattern times that of the text.
+/// Arrow's LIKE cannot be interrupted, and may take the length of the pattern times that of the text.
 const NATIVE_PATTERN_BYTES_MAX: usize = 256;
 
-/// DataFusion's LIKE for short patterns that are known to be whole; PostgreSQL's refuses those that end in an escape character.
+/// LIKE over whole columns for short patterns that are known to be whole; PostgreSQL's refuses those that end in an escape character.
 fn like_of(mut args: Vec<TypedExpr>, negated: bool, case_insensitive: bool) -> Result<TypedExpr> {
     let (Some(pattern), Some(text)) = (args.pop(), args.pop()) else {
         return Err(FunctionError::Internal("LIKE has two operands".into()));
@@ -93,8 +92,7 @@ fn like_of(mut args: Vec<TypedExpr>, negated: bool, case_insensitive: bool) -> R
         false => operand.expr,
     });
     if is_whole {
-        let like = Like { negated, expr: Box::new(text), pattern: Box::new(pattern), escape_char: None, case_insensitive: false };
-        return Ok(TypedExpr::new(Expr::Like(like), Scalar::Bool));
+        return Ok(TypedExpr::new(super::operators::like(text, pattern, negated), Scalar::Bool));
     }
     let matches = FAMILY.call("like_rows(text,text) bool", vec![ty, ty], Scalar::Bool.into(), vec![text, pattern]);
     Ok(TypedExpr::new(if negated { Expr::Not(Box::new(matches)) } else { matches }, Scalar::Bool))

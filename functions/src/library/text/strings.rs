@@ -3,10 +3,9 @@
 use std::cmp::Ordering;
 
 use common::datum::Datum;
+use common::interrupt;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use datafusion::logical_expr::expr::BinaryExpr;
-use datafusion::logical_expr::{Expr, Operator};
 use types::error::ValueError;
 use types::format::printf::{self, FormatArguments};
 use types::text::{ascii_fold, bytes, encodings, quoting, strings};
@@ -71,7 +70,7 @@ fn changes() -> Vec<Definition> {
         row("rtrim(text,text) text", |a| text(strings::trim(a.text(0)?, a.text(1)?, false, true))),
         row("replace(text,text,text) text", |a| text(strings::replace(a.text(0)?, a.text(1)?, a.text(2)?)?)),
         row("translate(text,text,text) text", |a| text(strings::translate(a.text(0)?, a.text(1)?, a.text(2)?))),
-        row("reverse(text) text", |a| Ok(Datum::Text(a.text(0)?.chars().rev().collect()))),
+        row("reverse(text) text", |a| Ok(Datum::Text(a.text(0)?.chars().rev().inspect(|_| interrupt::tick()).collect()))),
         row("repeat(text,int4) text", |a| text(strings::repeat(a.text(0)?, a.int4(1)?)?)),
         row("unistr(text) text", |a| text(strings::unistr(a.text(0)?)?)),
         row("normalize(text) text", |a| text(normalized(a.text(0)?, "NFC")?)),
@@ -161,15 +160,14 @@ pub(crate) fn list<T: Into<String>>(texts: impl IntoIterator<Item = T>) -> Datum
     Datum::Array(texts.into_iter().map(|t| Datum::Text(t.into())).collect())
 }
 
-/// `a || b`, both as text; DataFusion joins them.
+/// `a || b`, both as text.
 fn joined(build: &Build<'_>, args: Vec<TypedExpr>) -> Result<TypedExpr> {
     let cast = |arg| build.resolver.coerce(arg, Scalar::Text.into(), CastContext::Explicit);
     let mut cast: Vec<TypedExpr> = args.into_iter().map(cast).collect::<Result<_>>()?;
     let (Some(right), Some(left)) = (cast.pop(), cast.pop()) else {
         return Err(FunctionError::Internal("|| has two operands".into()));
     };
-    let expr = BinaryExpr { left: Box::new(left.expr), op: Operator::StringConcat, right: Box::new(right.expr) };
-    Ok(TypedExpr::new(Expr::BinaryExpr(expr), Scalar::Text))
+    Ok(TypedExpr::new(super::operators::concat(left.expr, right.expr), Scalar::Text))
 }
 
 /// Calls a function of text with the only argument as text.
@@ -227,6 +225,7 @@ fn formatted(args: &Args<'_>) -> Value {
 }
 
 fn normalized(value: &str, form: &str) -> Result<String, ValueError> {
+    let value = value.chars().inspect(|_| interrupt::tick());
     Ok(match form.to_ascii_uppercase().as_str() {
         "NFC" => value.nfc().collect(),
         "NFD" => value.nfd().collect(),
