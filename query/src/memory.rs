@@ -14,6 +14,7 @@ use std::sync::{Arc, LazyLock};
 
 use arc_swap::ArcSwap;
 use common::error::Report;
+use common::interrupt::uninterrupted;
 use datafusion::error::Result;
 use datafusion::execution::TaskContext;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
@@ -23,6 +24,7 @@ use datafusion::prelude::SessionConfig;
 
 use crate::errors::{io_report, report};
 use pool::StatementPool;
+pub(crate) use pool::watching_growth;
 pub use spill::{Extent, SpillFile, Spool};
 
 /// The budget of a process that never calls [`configure`].
@@ -101,7 +103,7 @@ pub(crate) fn task(config: SessionConfig, runtime: Arc<RuntimeEnv>) -> TaskConte
     TaskContext::new(None, String::new(), config, HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new(), runtime)
 }
 
-/// A part of the budget, which is given back when this is dropped.
+/// A part of the budget, which is given back when this is dropped. Its requests are no interruption points: the caller may be changing shared state.
 #[derive(Debug)]
 pub struct Reservation(MemoryReservation);
 
@@ -118,12 +120,12 @@ impl Reservation {
 
     /// Takes more, or fails with 53200.
     pub fn grow(&self, bytes: usize) -> Result<(), Report> {
-        self.0.try_grow(bytes).map_err(|e| report(&e))
+        uninterrupted(|| self.0.try_grow(bytes)).map_err(|e| report(&e))
     }
 
     /// Takes or gives back the difference to `bytes`, or fails with 53200.
     pub fn resize(&self, bytes: usize) -> Result<(), Report> {
-        self.0.try_resize(bytes).map_err(|e| report(&e))
+        uninterrupted(|| self.0.try_resize(bytes)).map_err(|e| report(&e))
     }
 
     /// Gives some back.

@@ -1,10 +1,12 @@
 //! Plans that can be interrupted and that let other sessions run, by [`common::interrupt`].
 //!
 //! DataFusion's rules and operators have no interruption points, so they get them from outside: each optimizer rule is wrapped here, `checkpoints` puts
-//! them between operators and into the loops of joins, and `execution` gives the tasks of a running plan their signal.
+//! them between operators and into the loops of joins, `execution` gives the tasks of a running plan their signal, and `tasks` keeps them from
+//! filling the runtime. The memory pool has one more interruption point, the only one inside a sort (`crate::memory`).
 
 mod checkpoints;
 mod execution;
+mod tasks;
 
 use std::sync::Arc;
 
@@ -20,9 +22,6 @@ use datafusion::physical_plan::ExecutionPlan;
 
 pub(crate) use checkpoints::{CheckpointExec, with_checkpoints, without_checkpoints, written_condition};
 pub(crate) use execution::{Polled, start};
-
-/// What applying a rule to one node costs, in [`interrupt::ticks`].
-const NODE_TICKS: usize = 64;
 
 type LogicalRule = Arc<dyn OptimizerRule + Send + Sync>;
 type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
@@ -50,11 +49,7 @@ impl OptimizerRule for Checked<LogicalRule> {
     }
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
-        match self.0.apply_order() {
-            Some(_) => interrupt::ticks(NODE_TICKS),
-            // It is called once, for the whole plan.
-            None => interrupt::check(),
-        }
+        interrupt::check();
         self.0.rewrite(plan, config)
     }
 }

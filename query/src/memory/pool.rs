@@ -2,9 +2,13 @@
 //!
 //! Reservations are granted in the order in which they come, up to the limit. Those that can spill count twice: sorting and writing out what
 //! they hold takes as much again, and the operators that cannot spill need the room.
+//!
+//! A request is also an interruption point: a sort that merges its batches for a spill file calls no other code of ours until it has finished.
 
+use std::cell::Cell;
 use std::fmt;
 
+use common::interrupt;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool, MemoryReservation, human_readable_size};
 use parking_lot::Mutex;
@@ -13,6 +17,19 @@ use parking_lot::Mutex;
 const SMALL_CONSUMER_FRACTION: usize = 64;
 /// What one consumer holds before it spills. An aggregate puts all its groups into one batch, and a column of Arrow ends at 2 GB.
 const SPILLABLE_BYTES_MAX: usize = 1 << 30;
+/// One pass over a state of this size takes milliseconds.
+const LARGE_STATE_BYTES: usize = 8 << 20;
+
+thread_local! {
+    static HAS_GROWN_LARGE: Cell<bool> = const { Cell::new(false) };
+}
+
+/// The result of `work`, and whether it has asked for memory for a large state.
+pub(crate) fn watching_growth<T>(work: impl FnOnce() -> T) -> (T, bool) {
+    let outer = HAS_GROWN_LARGE.replace(false);
+    let result = work();
+    (result, HAS_GROWN_LARGE.replace(outer))
+}
 
 #[derive(Debug)]
 pub(super) struct StatementPool {
@@ -76,6 +93,10 @@ impl MemoryPool for StatementPool {
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
+        interrupt::check();
+        if reservation.size().saturating_add(additional) >= LARGE_STATE_BYTES {
+            HAS_GROWN_LARGE.set(true);
+        }
         let mut used = self.used.lock();
         if additional == 0 || self.grants(&used, reservation, additional) {
             used.add(reservation, additional);

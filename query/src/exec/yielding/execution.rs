@@ -20,6 +20,9 @@ use parking_lot::Mutex;
 use rpc::worker_api::{Answer, BatchStream};
 use tokio::task::{JoinError, JoinHandle};
 
+use super::tasks::{PlanTask, Starts};
+use crate::memory;
+
 /// A plan that has computed for so long in its caller's task continues in tasks of its own. Its caller then need not wait for a step that has no
 /// interruption point, or for its memory to be freed.
 const IN_PLACE_TIME_MAX: Duration = Duration::from_millis(20);
@@ -37,7 +40,7 @@ pub(crate) enum Polled {
 pub(crate) fn start(polled: Polled, open: impl FnOnce() -> Answer<BatchStream>) -> Answer<BatchStream> {
     let _set_before = set_join_set_tracer(&InheritSignal);
     let signal = Arc::new(PlanSignal::default());
-    let mut running = Running { signal: Arc::clone(&signal), polled, state: State::Ended };
+    let mut running = Running { signal: Arc::clone(&signal), polled, has_grown_large: false, state: State::Ended };
     let batches = interrupt::run(Arc::clone(&signal) as Arc<dyn Signal>, open)??;
     running.state = State::InPlace(Task::new(signal, batches));
     Ok(running.boxed())
@@ -48,6 +51,7 @@ struct PlanSignal {
     is_raised: AtomicBool,
     /// The signal of the statement that waits for a batch.
     waiting: Mutex<Option<Arc<dyn Signal>>>,
+    starts: Starts,
 }
 
 impl Signal for PlanSignal {
@@ -71,21 +75,25 @@ enum State {
 struct Running {
     signal: Arc<PlanSignal>,
     polled: Polled,
+    /// An operator has got a large state while the plan was polled in place.
+    has_grown_large: bool,
     state: State,
 }
 
 impl Running {
     fn poll_batch(&mut self, context: &mut Context<'_>) -> Poll<Answer<Next>> {
         match std::mem::replace(&mut self.state, State::Ended) {
-            State::InPlace(task) if self.polled == Polled::InTask || task.used() >= IN_PLACE_TIME_MAX => {
+            State::InPlace(task) if self.polled == Polled::InTask || self.has_grown_large || task.used() >= IN_PLACE_TIME_MAX => {
                 self.polled = Polled::InTask;
                 let next = Task::new(self.shared_signal(), task.into_inner().into_future());
+                let next = PlanTask::new(next, std::mem::take(&mut self.has_grown_large));
                 self.state = State::InTask(common::tasks::spawn("plan", next));
                 self.poll_batch(context)
             }
             State::InPlace(mut task) => {
-                let polled = task.poll_with(context, StreamExt::poll_next_unpin)?;
-                self.state = State::InPlace(task);
+                let (polled, has_grown_large) = memory::watching_growth(|| task.poll_with(context, StreamExt::poll_next_unpin));
+                let polled = polled?;
+                (self.state, self.has_grown_large) = (State::InPlace(task), has_grown_large);
                 polled.map(Ok)
             }
             State::InTask(mut task) => {
@@ -140,14 +148,81 @@ type Output = Box<dyn Any + Send>;
 
 impl JoinSetTracer for InheritSignal {
     fn trace_future(&self, future: BoxFuture<'static, Output>) -> BoxFuture<'static, Output> {
-        match interrupt::current() {
+        let Some(signal) = interrupt::current() else { return future };
+        let turn = (&*signal as &dyn Any).downcast_ref::<PlanSignal>().map(|plan| plan.starts.turn());
+        Box::pin(async move {
+            if let Some(turn) = turn {
+                turn.await;
+            }
+            let ended = PlanTask::new(Task::new(signal, future), false).await;
             // Such a task has no way to return an error: whoever joins it continues the unwinding.
-            Some(signal) => Task::new(signal, future).map(|ended| ended.unwrap_or_else(|_| interrupt::unwind())).boxed(),
-            None => future,
-        }
+            ended.unwrap_or_else(|_| interrupt::unwind())
+        })
     }
 
     fn trace_block(&self, work: Box<dyn FnOnce() -> Output + Send>) -> Box<dyn FnOnce() -> Output + Send> {
         work
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicUsize;
+
+    use datafusion::common::runtime::JoinSet;
+    use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+
+    use super::*;
+
+    /// Runs `work` as a plan without batches.
+    async fn run_as_plan(work: impl Future<Output = ()> + Send + 'static) {
+        let batches = futures::stream::once(work).filter_map(|()| std::future::ready(None));
+        assert!(start(Polled::InTask, || Ok(batches.boxed())).unwrap().next().await.is_none());
+    }
+
+    fn reservation() -> MemoryReservation {
+        MemoryConsumer::new("operator").register(&memory::runtime().memory_pool)
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn other_tasks_do_not_wait_for_all_tasks_of_a_plan() {
+        run_as_plan(async {
+            let (started, mut tasks) = (Arc::new(AtomicUsize::new(0)), JoinSet::new());
+            for _ in 0..200 {
+                let started = Arc::clone(&started);
+                tasks.spawn(async move { started.fetch_add(1, Ordering::Relaxed) });
+            }
+            let other = common::tasks::spawn("other", async move { started.load(Ordering::Relaxed) });
+            // The task that was started last is polled first.
+            common::tasks::spawn("last", async {});
+            assert!(other.await.unwrap() < 100);
+            assert_eq!(tasks.join_all().await.len(), 200);
+        })
+        .await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn other_tasks_run_during_a_step_of_an_operator_with_a_large_state() {
+        run_as_plan(async {
+            let state = reservation();
+            state.try_grow(16 << 20).unwrap();
+            tokio::task::yield_now().await;
+            let (sender, receiver) = std::sync::mpsc::channel();
+            common::tasks::spawn("other", async move { sender.send(()) });
+            receiver.recv_timeout(Duration::from_secs(60)).unwrap();
+        })
+        .await;
+    }
+
+    #[test]
+    fn an_operator_is_interrupted_where_it_reserves_memory() {
+        let (state, began) = (reservation(), tokio::time::Instant::now());
+        let merge = || {
+            while began.elapsed() < Duration::from_secs(60) {
+                state.try_grow(1).unwrap();
+                state.free();
+            }
+        };
+        assert_eq!(interrupt::run(Arc::new(AtomicBool::new(true)), merge), Err(Interrupted));
     }
 }
