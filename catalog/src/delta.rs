@@ -6,7 +6,7 @@
 use std::fmt::Display;
 
 use bytes::Bytes;
-use common::ids::{CatalogVersion, Oid, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, RelationId, Timestamp, TransactionId, WorkerId};
 use imbl::ordmap::DiffItem;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ use crate::error::CatalogError;
 use crate::state::collection::{Collection, Difference, Key};
 use crate::state::contents::Contents;
 use crate::state::terms::Indexed;
-use crate::state::{CatalogState, Dropped, databases, pending};
+use crate::state::{CatalogState, Dropped, cluster, databases, pending};
 
 /// What leads from one state to another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -48,13 +48,14 @@ impl CatalogState {
         between(&Contents::default(), self.contents())
     }
 
-    /// The state that a snapshot holds. One that was stored before there were databases or roles gets the built-in ones.
+    /// The state that a snapshot holds. One that was stored before there were databases, roles or groups gets the ones that it implies.
     pub fn from_snapshot(snapshot: &Delta) -> Result<Self, CatalogError> {
         let mut contents = applied(&Contents::default(), snapshot)?;
         if contents.databases.is_empty() {
             databases::add_first(&mut contents);
         }
         pending::mark_listed(&mut contents);
+        cluster::add_founded_groups(&mut contents);
         Ok(Self::from_contents(contents))
     }
 
@@ -86,7 +87,7 @@ macro_rules! kinds {
 }
 
 kinds! {
-    "schema" schemas, "table" tables, "index" indexes, "map" maps, "worker" workers, "shadow" shadows, "pending" pending,
+    "schema" schemas, "table" tables, "index" indexes, "map" maps, "worker" workers, "group" groups, "settings" settings, "shadow" shadows, "pending" pending,
     "pending_table" pending_tables, "sequence" sequences, "view" views,
     "comment" comments, "type" types, "collation" collations, "routine" routines, "operator" operators, "cast" casts, "database" databases,
     "role" roles, "rights" rights, "login_settings" login_settings, "default_privileges" default_privileges, "policy" policies,
@@ -123,7 +124,7 @@ macro_rules! numeric_ids {
     )*};
 }
 
-numeric_ids!(Oid, RelationId, TransactionId, WorkerId);
+numeric_ids!(GroupId, Oid, RelationId, TransactionId, WorkerId);
 
 impl Id for String {
     fn parse(text: &str) -> Option<Self> {

@@ -1,9 +1,10 @@
 //! What a catalog refuses.
 
+use rpc::error::{NOT_LEADER, Named};
 use std::io;
 
 use common::error::{Report, SqlError};
-use common::ids::{CatalogVersion, LogPosition, Oid, WorkerId};
+use common::ids::{CatalogVersion, GroupId, LogPosition, Oid, WorkerId};
 use common::sqlstate::SqlState;
 use rpc::identity::{ClusterId, NodeId};
 
@@ -50,6 +51,13 @@ pub enum CatalogError {
     /// The catalog took the transaction's coordinator for dead.
     #[error("could not serialize access due to concurrent schema change")]
     Discarded,
+    #[error("worker {0} does not exist")]
+    MissingWorker(WorkerId),
+    #[error("worker {worker} cannot be removed: {} would be left without a majority of its replicas", Named(*group))]
+    NeededWorker { worker: WorkerId, group: GroupId },
+    /// The store has handed over to a replicated catalog.
+    #[error("the catalog has moved")]
+    Moved,
     #[error("the catalog is out of object ids")]
     OutOfIds,
     #[error("composite type {0} cannot be made a member of itself")]
@@ -72,6 +80,8 @@ pub enum Mismatch {
          start that worker with its own directory, or drop its tables, or give this one another address"
     )]
     EmptyDirectory { worker: WorkerId, address: String },
+    #[error("worker {0} was removed from the cluster: to join again, start this node with an empty data directory")]
+    Removed(WorkerId),
     #[error("another process has registered as worker {0}, with a copy of this data directory")]
     Superseded(WorkerId),
     #[error("the catalog's directory is an old copy: this node has seen version {seen}, which is not in its history")]
@@ -85,7 +95,9 @@ impl SqlError for CatalogError {
             Self::DuplicateSchema(_) => SqlState::DUPLICATE_SCHEMA,
             Self::DuplicateRole(_) => SqlState::DUPLICATE_OBJECT,
             Self::DuplicateDatabase(_) => SqlState::DUPLICATE_DATABASE,
-            Self::MissingObject(_) => SqlState::UNDEFINED_OBJECT,
+            Self::MissingObject(_) | Self::MissingWorker(_) => SqlState::UNDEFINED_OBJECT,
+            Self::NeededWorker { .. } => SqlState::OBJECT_IN_USE,
+            Self::Moved => NOT_LEADER,
             Self::SchemaNotEmpty(_) => SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
             Self::Stale { .. } | Self::Discarded => SqlState::SERIALIZATION_FAILURE,
             Self::NoWorkers => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
@@ -113,8 +125,13 @@ impl SqlError for CatalogError {
         }
     }
 
+    fn hint(&self) -> Option<String> {
+        let hint = "Start the missing workers or add another, drop the tables of that group, or run \"partita recover\" on the survivors.";
+        matches!(self, Self::NeededWorker { .. }).then(|| hint.to_owned())
+    }
+
     fn retryable(&self) -> bool {
-        matches!(self, Self::Stale { .. })
+        matches!(self, Self::Stale { .. } | Self::Moved)
     }
 }
 

@@ -28,7 +28,7 @@ mod views;
 pub use columns::{Column, Generated, Inheritance};
 pub use constraints::{Check, Enforcement, ForeignKey, ReferentialAction, UniqueConstraint};
 pub use indexes::{Index, IndexColumn, IndexScope, IndexState, Maintenance, RowComputation};
-pub use nodes::{Coordinator, Worker, WorkerState};
+pub use nodes::{ClusterSettings, Coordinator, Group, Worker, WorkerState};
 pub use partitioning::{Partition, PartitionMap, PartitionMethod, PartitionPolicy, Partitioning};
 pub use schemas::{Comment, Schema, SchemaOwner};
 pub use sequences::{Sequence, SequenceOwner, SequencePosition, SequenceRestart};

@@ -10,17 +10,17 @@ use common::ids::Timestamp;
 use parking_lot::Mutex;
 
 use crate::error::CatalogError;
-use crate::store::{Counter, Store};
+use crate::store::{Backend, Counter};
 
 /// The counter's bits: a thousand timestamps in a microsecond before the oracle runs ahead of the clock.
 const COUNTER_BITS: u32 = 10;
 /// How far ahead the mark is stored: ten seconds.
-const WINDOW: u64 = 10_000_000 << COUNTER_BITS;
+pub(crate) const WINDOW: u64 = 10_000_000 << COUNTER_BITS;
 
 /// Hands out timestamps.
 #[derive(Debug)]
 pub struct Oracle {
-    store: Arc<Store>,
+    store: Arc<dyn Backend>,
     clock: Arc<dyn Clock>,
     state: Mutex<OracleState>,
 }
@@ -34,7 +34,7 @@ struct OracleState {
 
 impl Oracle {
     /// An oracle that begins above everything that was ever given out.
-    pub fn open(store: Arc<Store>, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn open(store: Arc<dyn Backend>, clock: Arc<dyn Clock>) -> Self {
         let mark = store.mark(Counter::Oracle);
         Self { store, clock, state: Mutex::new(OracleState { last: mark, mark }) }
     }

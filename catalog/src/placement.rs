@@ -1,7 +1,7 @@
 //! Partition maps for new relations.
 
 use bytes::Bytes;
-use common::ids::{Epoch, GroupId, PartitionId, RelationId, Timestamp};
+use common::ids::{Epoch, PartitionId, RelationId, ShardId, Timestamp};
 
 use crate::error::CatalogError;
 use crate::objects::{Partition, PartitionMap};
@@ -10,25 +10,25 @@ use crate::state::CatalogState;
 /// The epoch of a partition that nobody has owned before.
 pub const FIRST_EPOCH: Epoch = Epoch(1);
 
-/// A map for a new relation whose partitions begin at `lowers` (the first one empty): spread over the live workers, and over each worker's groups.
+/// A map for a new relation whose partitions begin at `lowers` (the first one empty): spread over the live groups, and over each group's shards.
 /// `first_id` is the first of as many reserved ids.
 pub fn place(state: &CatalogState, relation: RelationId, lowers: &[Bytes], first_id: u64) -> Result<PartitionMap, CatalogError> {
-    let workers: Vec<_> = state.live_workers().collect();
-    if workers.is_empty() {
+    let groups: Vec<_> = state.live_groups().collect();
+    if groups.is_empty() {
         return Err(CatalogError::NoWorkers);
     }
-    let mut loads: Vec<usize> = workers.iter().map(|w| state.partitions_on(w.id)).collect();
+    let mut loads: Vec<usize> = groups.iter().map(|group| state.partitions_on(group.id)).collect();
     let owners = partition::balance::place(lowers.len(), &loads);
     let partitions = lowers.iter().zip(owners).zip(first_id..).map(|((lower, owner), id)| {
-        let worker = workers[owner];
-        let group = u32::try_from(loads[owner]).unwrap_or(0) % worker.groups.max(1);
+        let group = groups[owner];
+        let shard = u32::try_from(loads[owner]).unwrap_or(0) % group.shards.max(1);
         loads[owner] += 1;
-        Partition { id: PartitionId(id), lower: lower.clone(), epoch: FIRST_EPOCH, worker: worker.id, group: GroupId(group) }
+        Partition { id: PartitionId(id), lower: lower.clone(), epoch: FIRST_EPOCH, group: group.id, shard: ShardId(shard) }
     });
     Ok(PartitionMap { relation, partitions: partitions.collect(), raised_at: Timestamp::MIN })
 }
 
-/// A map for a new relation with the ranges, workers and groups of another.
+/// A map for a new relation with the ranges, groups and shards of another.
 pub fn colocate(map: &PartitionMap, relation: RelationId, first_id: u64) -> PartitionMap {
     let partitions = map.partitions.iter().zip(first_id..);
     let partitions = partitions.map(|(p, id)| Partition { id: PartitionId(id), epoch: FIRST_EPOCH, ..p.clone() });

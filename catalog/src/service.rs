@@ -1,12 +1,14 @@
 //! What a catalog node does.
 //!
 //! Proposals go one after another: apply, make durable, publish. Everything else reads the published state.
-//! [`workers`] has the workers' registration, [`horizon`] the oldest snapshot.
+//! [`workers`] has the workers' registration, [`replicas`] the placement of copies, [`horizon`] the oldest snapshot.
 
 mod horizon;
+mod replicas;
 mod workers;
 
-use std::collections::{BTreeSet, HashMap};
+use rpc::host_api::Members;
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +18,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use common::clock::Clock;
 use common::error::Report;
-use common::ids::{CatalogVersion, Oid, Timestamp, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, WorkerId};
 use futures::StreamExt;
 use parking_lot::Mutex;
 use rpc::catalog_api::{CatalogApi, CatalogUpdate, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall, UpdateStream};
@@ -27,15 +29,15 @@ use tokio_stream::wrappers::WatchStream;
 
 use self::horizon::{Horizon, SNAPSHOT_SILENCE};
 
-pub use self::workers::holds_partitions;
 use self::workers::{Nodes, WORKER_SILENCE};
 use crate::error::{CatalogError, Mismatch};
-use crate::objects::{Coordinator, Sequence, SequencePosition};
+use crate::objects::{ClusterSettings, Coordinator, Sequence, SequencePosition};
 use crate::oracle::Oracle;
 use crate::sequences::{self, Stand};
 use crate::state::CatalogState;
 use crate::state::changes::{self, Change};
-use crate::store::{Counter, Store, Stored};
+use crate::store::replicated::{Contents, Sink};
+use crate::store::{Backend, Counter, PROPOSALS_KEPT, Store, Stored};
 
 /// A coordinator that is not heard of for this long is forgotten.
 const COORDINATOR_SILENCE: Duration = Duration::from_secs(10);
@@ -51,13 +53,13 @@ struct Numbers {
 }
 
 impl Numbers {
-    fn new(store: &Store, counter: Counter) -> Mutex<Self> {
+    fn new(store: &dyn Backend, counter: Counter) -> Mutex<Self> {
         let mark = store.mark(counter);
         Mutex::new(Self { counter, next: mark, mark })
     }
 
     /// The first of `count`, none of which is above `max`.
-    fn take(&mut self, store: &Store, count: u32, max: u64) -> Result<u64, CatalogError> {
+    fn take(&mut self, store: &dyn Backend, count: u32, max: u64) -> Result<u64, CatalogError> {
         let first = self.next;
         let next = first + u64::from(count);
         if next > max {
@@ -75,14 +77,15 @@ impl Numbers {
 /// The catalog node.
 #[derive(Debug)]
 pub struct CatalogService {
-    store: Arc<Store>,
+    store: Arc<dyn Backend>,
     oracle: Oracle,
     clock: Arc<dyn Clock>,
     state: ArcSwap<CatalogState>,
     published: watch::Sender<Arc<CatalogState>>,
     /// The last version of each earlier run.
     runs: HashMap<RunId, CatalogVersion>,
-    proposals: Mutex<()>,
+    /// The ids of recent proposals, with their versions, oldest first. Held during each change.
+    proposals: Mutex<VecDeque<(u64, CatalogVersion)>>,
     ids: Mutex<Numbers>,
     session_numbers: Mutex<Numbers>,
     /// Locked before `proposals`.
@@ -92,8 +95,8 @@ pub struct CatalogService {
     heard: Mutex<HashMap<WorkerId, Duration>>,
     /// When coordinators were heard of, and when this node looked last for silent ones.
     heard_coordinators: Mutex<(HashMap<String, Duration>, Duration)>,
-    /// Up to where the votes of each worker have their decisions.
-    decided: Mutex<HashMap<WorkerId, Timestamp>>,
+    /// Up to where the votes of each group have their decisions.
+    decided: Mutex<HashMap<GroupId, Timestamp>>,
     horizon: Mutex<Horizon>,
     /// When each coordinator was heard of.
     coordinators: Mutex<HashMap<String, Duration>>,
@@ -102,21 +105,33 @@ pub struct CatalogService {
 impl CatalogService {
     /// Opens or makes the catalog in a directory.
     pub fn open(directory: &Path, clock: Arc<dyn Clock>) -> Result<Arc<Self>, Report> {
-        Ok(Self::over(Store::open(directory)?, clock))
+        let (store, stored) = Store::open(directory)?;
+        Ok(Self::over(Arc::new(store), stored, clock))
     }
 
-    /// A catalog over any storage.
-    pub fn over((store, Stored { state, stands, nodes, runs }): (Store, Stored), clock: Arc<dyn Clock>) -> Arc<Self> {
-        let (store, state) = (Arc::new(store), Arc::new(state));
+    /// A catalog that is not replicated.
+    pub fn over(store: Arc<Store>, stored: Stored, clock: Arc<dyn Clock>) -> Arc<Self> {
+        Self::new(store, stored, clock)
+    }
+
+    /// The catalog of a replica that has become the leader; see [`crate::store::replicated`].
+    pub fn replicated(contents: Contents, sink: Arc<dyn Sink>, clock: Arc<dyn Clock>) -> Arc<Self> {
+        let (backend, stored) = contents.into_backend(sink);
+        Self::new(backend, stored, clock)
+    }
+
+    fn new(store: Arc<dyn Backend>, Stored { state, stands, nodes, runs, mut proposals }: Stored, clock: Arc<dyn Clock>) -> Arc<Self> {
+        let state = Arc::new(state);
+        proposals.sort_unstable_by_key(|(_, version)| *version);
         Arc::new(Self {
             oracle: Oracle::open(Arc::clone(&store), Arc::clone(&clock)),
             horizon: Mutex::new(Horizon::new(clock.monotonic(), state.coordinators().map(|known| known.name.clone()))),
             published: watch::Sender::new(Arc::clone(&state)),
             state: ArcSwap::new(state),
             runs,
-            proposals: Mutex::default(),
-            ids: Numbers::new(&store, Counter::Ids),
-            session_numbers: Numbers::new(&store, Counter::Sessions),
+            proposals: Mutex::new(proposals.into()),
+            ids: Numbers::new(&*store, Counter::Ids),
+            session_numbers: Numbers::new(&*store, Counter::Sessions),
             nodes: Mutex::new(Nodes::new(nodes)),
             stands: Mutex::new(stands),
             heard: Mutex::default(),
@@ -142,7 +157,7 @@ impl CatalogService {
     }
 
     /// Refuses a position that is not in this catalog's history.
-    fn require_position(&self, seen: CatalogPosition) -> Result<(), CatalogError> {
+    pub fn require_position(&self, seen: CatalogPosition) -> Result<(), CatalogError> {
         let is_known = seen.run == self.run() || self.runs.get(&seen.run).is_some_and(|last| seen.version <= *last);
         if is_known { Ok(()) } else { Err(Mismatch::OldCatalog { seen: seen.version }.into()) }
     }
@@ -162,18 +177,55 @@ impl CatalogService {
     /// Makes the changes that `work_out` finds for the newest state; none leave it as it is. One caller at a time, so that what was worked
     /// out still holds.
     fn change(&self, work_out: impl FnOnce(&CatalogState) -> Result<Vec<Change>, CatalogError>) -> Result<CatalogVersion, CatalogError> {
-        let _one_at_a_time = self.proposals.lock();
+        self.change_once(0, work_out)
+    }
+
+    /// Likewise, unless the proposal with that id has taken effect already; 0 is no id.
+    fn change_once(
+        &self,
+        proposal: u64,
+        work_out: impl FnOnce(&CatalogState) -> Result<Vec<Change>, CatalogError>,
+    ) -> Result<CatalogVersion, CatalogError> {
+        let mut proposals = self.proposals.lock();
+        if let Some((_, version)) = proposals.iter().find(|(known, _)| *known == proposal) {
+            return Ok(*version);
+        }
         let current = self.state.load_full();
         let changes = work_out(&current)?;
         if changes.is_empty() {
             return Ok(current.version());
         }
         let next = Arc::new(current.apply(&changes, self.oracle.take(1)?)?);
-        self.store.save(&current, &next)?;
+        self.store.save(&current, &next, proposal)?;
         let version = next.version();
+        if proposal != 0 {
+            if proposals.len() as u64 >= PROPOSALS_KEPT {
+                proposals.pop_front();
+            }
+            proposals.push_back((proposal, version));
+        }
         self.state.store(Arc::clone(&next));
         self.published.send_replace(next);
         Ok(version)
+    }
+
+    /// Gives a new cluster its settings.
+    pub fn initialize(&self, replicas: u32) -> Result<(), CatalogError> {
+        self.change(|state| Ok(vec![Change::PutClusterSettings(ClusterSettings { replicas, ..state.cluster_settings() })])).map(drop)
+    }
+
+    /// As [`CatalogApi::propose`], for a proposal with an id that may have been sent before.
+    pub fn propose_once(&self, proposal: u64, base: CatalogVersion, changes: &[u8]) -> Answer<CatalogVersion> {
+        let changes = changes::deserialize(changes)?;
+        let moves_replicas = changes.iter().any(|change| matches!(change, Change::PutClusterSettings(_)));
+        let version = self.change_once(proposal, |current| {
+            let must_wait = current.is_preparing() && changes.iter().any(|change| change.is_schema_change() && !change.ends_preparation());
+            if base < current.schema_version() || must_wait {
+                return Err(CatalogError::Stale { proposed_on: base, current: current.version() });
+            }
+            Ok(changes)
+        })?;
+        Ok(if moves_replicas { self.place_replicas().unwrap_or(version) } else { version })
     }
 
     fn sequence_call(&self, oid: Oid, call: &SequenceCall) -> Result<SequenceAnswer, Report> {
@@ -265,6 +317,9 @@ impl CatalogService {
             if let Err(error) = self.mark_silent_workers() {
                 tracing::warn!(%error, "could not mark silent workers");
             }
+            if let Err(error) = self.remove_dead_workers().and_then(|()| self.place_replicas()) {
+                tracing::warn!(%error, "could not place replicas");
+            }
             if let Err(error) = self.store.repair().and_then(|()| self.save_nodes()) {
                 tracing::warn!(%error, "could not write to the catalog's disk");
             }
@@ -304,14 +359,7 @@ impl CatalogService {
 #[async_trait]
 impl CatalogApi for CatalogService {
     async fn propose(&self, base: CatalogVersion, changes: Bytes) -> Answer<CatalogVersion> {
-        let changes = changes::deserialize(&changes)?;
-        Ok(self.change(|current| {
-            let must_wait = current.is_preparing() && changes.iter().any(|change| change.is_schema_change() && !change.ends_preparation());
-            if base < current.schema_version() || must_wait {
-                return Err(CatalogError::Stale { proposed_on: base, current: current.version() });
-            }
-            Ok(changes)
-        })?)
+        self.propose_once(0, base, &changes)
     }
 
     async fn watch(&self) -> Answer<UpdateStream> {
@@ -326,20 +374,16 @@ impl CatalogApi for CatalogService {
         Ok(updates.boxed())
     }
 
-    fn verify_position(&self, seen: CatalogPosition) -> Answer<()> {
-        Ok(self.require_position(seen)?)
-    }
-
     async fn timestamps(&self, count: u32) -> Answer<Timestamp> {
         Ok(self.oracle.take(count)?)
     }
 
     async fn allocate_ids(&self, count: u32) -> Answer<u64> {
-        Ok(self.ids.lock().take(&self.store, count, u32::MAX.into())?)
+        Ok(self.ids.lock().take(&*self.store, count, u32::MAX.into())?)
     }
 
     async fn allocate_session_numbers(&self, count: u32) -> Answer<u64> {
-        Ok(self.session_numbers.lock().take(&self.store, count, u64::MAX)?)
+        Ok(self.session_numbers.lock().take(&*self.store, count, u64::MAX)?)
     }
 
     async fn sequence(&self, sequence: Oid, call: SequenceCall) -> Answer<SequenceAnswer> {
@@ -358,10 +402,24 @@ impl CatalogApi for CatalogService {
         Ok(self.heard_of_coordinator(name, address)?)
     }
 
-    async fn votes_decided(&self, worker: WorkerId, up_to: Timestamp) -> Answer<Vec<(WorkerId, Timestamp)>> {
+    async fn report_members(&self, group: GroupId, epoch: u64, members: Members) -> Answer<()> {
+        Ok(self.note_members(group, epoch, members)?)
+    }
+
+    async fn remove_worker(&self, worker: WorkerId) -> Answer<CatalogVersion> {
+        self.change(|state| replicas::removal(state, worker, self.is_heard(worker)))?;
+        Ok(self.place_replicas()?)
+    }
+
+    async fn votes_decided(&self, group: GroupId, up_to: Timestamp) -> Answer<Vec<(GroupId, Timestamp)>> {
+        let state = self.state();
         let mut decided = self.decided.lock();
-        decided.insert(worker, up_to);
-        Ok(decided.iter().map(|(worker, up_to)| (*worker, *up_to)).collect())
+        decided.insert(group, up_to);
+        // A group that was dropped asks nobody any more.
+        let dropped =
+            state.contents().workers.values().map(|worker| GroupId::founded_by(worker.id)).filter(|id| state.group(*id).is_none());
+        decided.extend(dropped.map(|id| (id, Timestamp::MAX)));
+        Ok(decided.iter().map(|(group, up_to)| (*group, *up_to)).collect())
     }
 
     async fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answer<Timestamp> {
@@ -372,7 +430,7 @@ impl CatalogApi for CatalogService {
 #[cfg(test)]
 mod tests {
     use common::clock::{ManualClock, SystemClock};
-    use common::ids::{Epoch, GroupId, PartitionId, RelationId, TransactionId};
+    use common::ids::{Epoch, PartitionId, RelationId, ShardId, TransactionId};
 
     use super::*;
     use crate::objects::{Partition, PartitionMap};
@@ -408,8 +466,8 @@ mod tests {
         let clock = Arc::new(ManualClock::default());
         let service = CatalogService::open(directory.path(), Arc::clone(&clock) as Arc<dyn Clock>).unwrap();
         let shadow = |node: &str, relation| {
-            let (id, epoch, group) = (PartitionId(relation), Epoch(1), GroupId(0));
-            let partition = Partition { id, lower: Bytes::new(), epoch, worker: WorkerId(1), group };
+            let (id, epoch, shard) = (PartitionId(relation), Epoch(1), ShardId(0));
+            let partition = Partition { id, lower: Bytes::new(), epoch, worker: WorkerId(1), shard };
             let map = PartitionMap {
                 relation: RelationId(u32::try_from(relation).unwrap()),
                 partitions: vec![partition],

@@ -20,6 +20,7 @@
 
 pub(crate) mod apply;
 pub mod changes;
+pub(crate) mod cluster;
 pub(crate) mod collection;
 pub(crate) mod contents;
 pub mod databases;
@@ -39,16 +40,14 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use common::collations::CollationDefinition;
-use common::ids::{CatalogVersion, Epoch, Oid, PartitionId, RelationId, Timestamp, WorkerId};
+use common::ids::{CatalogVersion, Epoch, Oid, PartitionId, RelationId, Timestamp};
 use common::user_types::{UserType, UserTypes};
 use partition::bounds::Bounds;
 use serde::{Deserialize, Serialize};
 
 use crate::objects::operators::{Cast, Operator};
 use crate::objects::routines::Routine;
-use crate::objects::{
-    Comment, Coordinator, Index, IndexScope, Partition, PartitionMap, Schema, Sequence, Table, View, Worker, WorkerState,
-};
+use crate::objects::{Comment, Coordinator, Index, IndexScope, Partition, PartitionMap, Schema, Sequence, Table, View};
 use crate::state::contents::Contents;
 use crate::state::derived::Derived;
 use crate::state::terms::Term;
@@ -340,24 +339,14 @@ impl CatalogState {
         self.derived.bounds.get(&relation).cloned()
     }
 
-    /// A worker by id.
-    pub fn worker(&self, id: WorkerId) -> Option<&Arc<Worker>> {
-        self.contents.workers.get(&id)
-    }
-
-    /// All workers, by id.
-    pub fn workers(&self) -> impl Iterator<Item = &Arc<Worker>> {
-        self.contents.workers.values()
+    /// When this version was made.
+    pub fn made_at(&self) -> Timestamp {
+        self.contents.made_at
     }
 
     /// The coordinators that are alive, by name.
     pub fn coordinators(&self) -> impl Iterator<Item = &Arc<Coordinator>> {
         self.contents.coordinators.values()
-    }
-
-    /// The workers that are up.
-    pub fn live_workers(&self) -> impl Iterator<Item = &Arc<Worker>> {
-        self.workers().filter(|w| w.state == WorkerState::Up)
     }
 
     /// Key spaces that versions after `after` dropped.

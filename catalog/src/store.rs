@@ -6,6 +6,7 @@
 //! | kind and id, as `table/16384` | the object ([`crate::delta`]) |
 //! | `stand/OID` | where a sequence stands |
 //! | `node/WORKER` | [`NodeRecord`] |
+//! | `proposal/SLOT` | the id and the version of a recent proposal |
 //! | `run/ID` | the last version of an earlier run of the catalog |
 //!
 //! A directory of format 1 ([`format_1`]) is migrated when it is opened: `MARKS` is written first, then one commit replaces the tables.
@@ -15,6 +16,7 @@ mod file;
 mod format_1;
 mod load;
 mod marks;
+pub mod replicated;
 #[cfg(test)]
 mod tests;
 
@@ -24,9 +26,10 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use common::ids::{CatalogVersion, LogPosition, Oid, WorkerId};
+use common::ids::{CatalogVersion, LogPosition, Oid, Timestamp, WorkerId};
 use parking_lot::Mutex;
 use redb::StorageBackend;
 use rpc::identity::{ClusterId, NodeId, RunId};
@@ -37,7 +40,7 @@ use self::entries::{Header, Writer};
 use self::file::DiskFile;
 use self::load::{Loaded, load};
 use self::marks::Marks;
-use crate::delta::Entry;
+use crate::delta::{Delta, Entry};
 use crate::error::CatalogError;
 use crate::sequences::Stand;
 use crate::state::CatalogState;
@@ -46,7 +49,64 @@ const FORMAT: u64 = 2;
 const ENTRIES_FILE: &str = "catalog.redb";
 const MARKS_FILE: &str = "MARKS";
 
-/// The catalog's disk.
+/// So many proposals are remembered, for those that are sent again.
+pub(crate) const PROPOSALS_KEPT: u64 = 1_024;
+
+/// What a catalog writes to. Two implementations: [`Store`], and a Raft log ([`replicated`]).
+pub(crate) trait Backend: Send + Sync + std::fmt::Debug {
+    fn cluster(&self) -> ClusterId;
+
+    fn run(&self) -> RunId;
+
+    /// Writes entries as a whole, with the version that they lead to if they change the state.
+    fn write(&self, head: Option<Head>, entries: Vec<Entry>) -> Result<(), CatalogError>;
+
+    /// Takes back what a failed write may have left.
+    fn repair(&self) -> Result<(), CatalogError>;
+
+    fn mark(&self, counter: Counter) -> u64;
+
+    fn set_mark(&self, counter: Counter, mark: u64) -> Result<(), CatalogError>;
+}
+
+impl dyn Backend {
+    /// Makes the step from one state to the next durable: writes what differs, and the id of the proposal, unless it is 0.
+    pub(crate) fn save(&self, from: &CatalogState, to: &CatalogState, proposal: u64) -> Result<(), CatalogError> {
+        let delta = to.delta_from(from);
+        let head = Head::of(&delta);
+        // A coordinator that shares the catalog's process ends with it.
+        let is_transient = |name: &str| to.coordinators().any(|known| known.name == name && known.address.is_empty());
+        let dropped = delta.entries.iter().filter(|entry| entry.value.is_none()).filter_map(|entry| entry.key.strip_prefix("sequence/"));
+        let stands: Vec<Entry> = dropped.map(|oid| Entry { key: format!("stand/{oid}"), value: None }).collect();
+        let objects = delta.entries.into_iter().filter(|entry| !entry.key.strip_prefix("coordinator/").is_some_and(is_transient));
+        let proposal = (proposal != 0).then(|| entry("proposal", head.version.0 % PROPOSALS_KEPT, &(proposal, head.version)));
+        self.write(Some(head), objects.chain(stands).chain(proposal).collect())
+    }
+
+    pub(crate) fn set_stand(&self, sequence: Oid, stand: Stand) -> Result<(), CatalogError> {
+        self.write(None, vec![entry("stand", sequence, &stand)])
+    }
+
+    pub(crate) fn set_nodes(&self, nodes: &[(WorkerId, NodeRecord)]) -> Result<(), CatalogError> {
+        self.write(None, nodes.iter().map(|(id, record)| entry("node", id, record)).collect())
+    }
+}
+
+/// What a state has beside its objects.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Head {
+    version: CatalogVersion,
+    schema_version: CatalogVersion,
+    made_at: Timestamp,
+}
+
+impl Head {
+    fn of(delta: &Delta) -> Self {
+        Self { version: delta.version, schema_version: delta.schema_version, made_at: delta.made_at }
+    }
+}
+
+/// The disk of a catalog that is not replicated.
 #[derive(Debug)]
 pub struct Store {
     directory: PathBuf,
@@ -56,6 +116,8 @@ pub struct Store {
     writer: Mutex<Writer>,
     marks: Mutex<Marks>,
     marks_file: Box<dyn StorageBackend>,
+    /// Nothing is written any more.
+    is_retired: AtomicBool,
 }
 
 /// What a store held when it was opened.
@@ -66,6 +128,8 @@ pub struct Stored {
     pub(crate) nodes: HashMap<WorkerId, NodeRecord>,
     /// The last version of each earlier run.
     pub(crate) runs: HashMap<RunId, CatalogVersion>,
+    /// The ids of recent proposals, with the versions that they made.
+    pub(crate) proposals: Vec<(u64, CatalogVersion)>,
 }
 
 /// What the catalog knows of a worker's directory.
@@ -146,58 +210,34 @@ impl Store {
             digest: header.map_or(0, |last| last.digest),
         };
         let writer = Mutex::new(Writer::new(entries_file, header));
-        let store = Self { directory: directory.to_path_buf(), cluster, run, writer, marks: Mutex::new(marks), marks_file };
+        let store = Self {
+            directory: directory.to_path_buf(),
+            cluster,
+            run,
+            writer,
+            marks: Mutex::new(marks),
+            marks_file,
+            is_retired: AtomicBool::new(false),
+        };
         store.sync_marks(|_| {})?;
         store.commit(|header| header, entries.iter())?;
         store.sync_marks(|_| {})?;
         Ok((store, stored))
     }
 
-    pub(crate) fn cluster(&self) -> ClusterId {
-        self.cluster
+    /// Waits for the writes that are under way, and refuses all later ones, or takes them again.
+    pub fn set_retired(&self, is_retired: bool) {
+        self.is_retired.store(is_retired, Ordering::SeqCst);
+        drop((self.writer.lock(), self.marks.lock()));
     }
 
-    pub(crate) fn run(&self) -> RunId {
-        self.run
-    }
-
-    /// Makes the step from one state to the next durable: writes what differs.
-    pub(crate) fn save(&self, from: &CatalogState, to: &CatalogState) -> Result<(), CatalogError> {
-        let delta = to.delta_from(from);
-        // A coordinator that shares the catalog's process ends with it.
-        let is_transient = |name| to.coordinators().any(|known| known.name == name && known.address.is_empty());
-        let objects = delta.entries.iter().filter(|entry| !entry.key.strip_prefix("coordinator/").is_some_and(is_transient));
-        let dropped = delta.entries.iter().filter(|entry| entry.value.is_none()).filter_map(|entry| entry.key.strip_prefix("sequence/"));
-        let stands: Vec<Entry> = dropped.map(|oid| Entry { key: format!("stand/{oid}"), value: None }).collect();
-        let next = |last| Header { version: delta.version, schema_version: delta.schema_version, made_at: delta.made_at, ..last };
-        self.commit(next, objects.chain(&stands))
-    }
-
-    pub(crate) fn set_stand(&self, sequence: Oid, stand: Stand) -> Result<(), CatalogError> {
-        self.commit(|header| header, [entry("stand", sequence, &stand)].iter())
-    }
-
-    pub(crate) fn set_nodes(&self, nodes: &[(WorkerId, NodeRecord)]) -> Result<(), CatalogError> {
-        let entries: Vec<Entry> = nodes.iter().map(|(id, record)| entry("node", id, record)).collect();
-        self.commit(|header| header, entries.iter())
-    }
-
-    /// Takes back what a failed commit may have left in the file.
-    pub(crate) fn repair(&self) -> Result<(), CatalogError> {
-        let has_undo = self.writer.lock().has_undo();
-        if has_undo { self.commit(|header| header, [].iter()) } else { Ok(()) }
-    }
-
-    pub(crate) fn mark(&self, counter: Counter) -> u64 {
-        *counter.of(&mut self.marks.lock())
-    }
-
-    pub(crate) fn set_mark(&self, counter: Counter, mark: u64) -> Result<(), CatalogError> {
-        self.sync_marks(|marks| *counter.of(marks) = mark)
+    fn require_active(&self) -> Result<(), CatalogError> {
+        if self.is_retired.load(Ordering::SeqCst) { Err(CatalogError::Moved) } else { Ok(()) }
     }
 
     fn commit<'a>(&self, next: impl FnOnce(Header) -> Header, entries: impl Iterator<Item = &'a Entry>) -> Result<(), CatalogError> {
         let mut writer = self.writer.lock();
+        self.require_active()?;
         let header = Header { marks_syncs: self.marks.lock().syncs, ..next(writer.header) };
         writer.commit(header, entries).map_err(|fault| fault.at(&self.directory.join(ENTRIES_FILE)))?;
         let mut marks = self.marks.lock();
@@ -210,6 +250,7 @@ impl Store {
 
     fn sync_marks(&self, change: impl FnOnce(&mut Marks)) -> Result<(), CatalogError> {
         let mut marks = self.marks.lock();
+        self.require_active()?;
         let mut next = Marks { syncs: marks.syncs + 1, ..*marks };
         change(&mut next);
         let written = self.marks_file.write(0, &next.encode()).and_then(|()| self.marks_file.sync_data());
@@ -219,9 +260,38 @@ impl Store {
     }
 }
 
+impl Backend for Store {
+    fn cluster(&self) -> ClusterId {
+        self.cluster
+    }
+
+    fn run(&self) -> RunId {
+        self.run
+    }
+
+    fn write(&self, head: Option<Head>, entries: Vec<Entry>) -> Result<(), CatalogError> {
+        let next =
+            |last| head.map_or(last, |Head { version, schema_version, made_at }| Header { version, schema_version, made_at, ..last });
+        self.commit(next, entries.iter())
+    }
+
+    fn repair(&self) -> Result<(), CatalogError> {
+        let has_undo = self.writer.lock().has_undo();
+        if has_undo { self.write(None, Vec::new()) } else { Ok(()) }
+    }
+
+    fn mark(&self, counter: Counter) -> u64 {
+        *counter.of(&mut self.marks.lock())
+    }
+
+    fn set_mark(&self, counter: Counter, mark: u64) -> Result<(), CatalogError> {
+        self.sync_marks(|marks| *counter.of(marks) = mark)
+    }
+}
+
 impl Stored {
     fn of(state: CatalogState) -> Self {
-        Self { state, stands: HashMap::new(), nodes: HashMap::new(), runs: HashMap::new() }
+        Self { state, stands: HashMap::new(), nodes: HashMap::new(), runs: HashMap::new(), proposals: Vec::new() }
     }
 }
 

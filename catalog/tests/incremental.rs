@@ -15,7 +15,7 @@ use catalog::state::changes::{Change, RoleChange};
 use catalog::state::pending::Step;
 use catalog::state::{CatalogState, PUBLIC_SCHEMA};
 use catalog::transaction_state::TransactionState;
-use common::ids::{CatalogVersion, Epoch, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{CatalogVersion, Epoch, Oid, PartitionId, RelationId, ShardId, Timestamp, TransactionId, WorkerId};
 use common::user_types::Lookup;
 use proptest::prelude::*;
 use serde::Serialize;
@@ -44,7 +44,7 @@ fn map(storage: u32) -> Change {
         lower: Bytes::new(),
         epoch: Epoch(1),
         worker: WorkerId(storage % 3),
-        group: GroupId(0),
+        shard: ShardId(0),
     };
     Change::PutPartitionMap(PartitionMap { relation: RelationId(storage), partitions: vec![partition], raised_at: Timestamp::MIN })
 }

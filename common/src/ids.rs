@@ -51,9 +51,34 @@ id! {
     WorkerId(u32)
 }
 id! {
-    /// A group of partitions on one worker that share one log order and one base file.
+    /// A self-contained set of partitions with one log, one lock table and one transaction table: the unit of replication and of two-phase commit.
+    /// A group has the number of the worker that founded it.
     GroupId(u32)
 }
+id! {
+    /// One copy of a group. A copy that is built again gets a new id, so Raft never meets a member that has lost its log.
+    ReplicaId(u64)
+}
+id! {
+    /// The part of a group that is stored in one base file.
+    ShardId(u32)
+}
+
+impl GroupId {
+    /// The group that replicates the catalog.
+    pub const CATALOG: Self = Self(0);
+
+    /// The group that a worker founds when it joins.
+    pub const fn founded_by(worker: WorkerId) -> Self {
+        Self(worker.0)
+    }
+}
+
+impl ReplicaId {
+    /// The copy that a group begins with.
+    pub const FIRST: Self = Self(1);
+}
+
 id! {
     /// A partition's ownership number; it rises with every move, split, merge or failover.
     Epoch(u64)
@@ -71,7 +96,7 @@ id! {
     TransactionId(u64)
 }
 id! {
-    /// The position of a frame in a worker's log: a byte offset that only grows.
+    /// The position of a frame in a group's log: a byte offset that only grows, and is the same in all replicas.
     LogPosition(u64)
 }
 

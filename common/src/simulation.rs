@@ -35,6 +35,12 @@ pub enum InjectedBug {
     CommitVisibleInPart,
     /// A commit whose log sync has failed counts as aborted.
     FailedSyncAborts,
+    /// A leader serves without a majority's answers.
+    LeaseNeverExpires,
+    /// A new leader serves before it has applied what its predecessors had committed.
+    LeaderServesEarly,
+    /// A replica that has just started grants votes, whatever it had promised before.
+    VotesAfterRestart,
 }
 
 thread_local! {

@@ -18,3 +18,4 @@ pub mod key;
 pub mod prune;
 pub mod range;
 pub mod range_set;
+pub mod replicas;

@@ -47,7 +47,7 @@ pub fn route_line(plan: &Arc<dyn ExecutionPlan>) -> String {
 
 /// A route in EXPLAIN's words.
 pub fn route_text(route: &Route) -> String {
-    let Route { kind, read, total, workers, .. } = route;
+    let Route { kind, read, total, groups: workers, .. } = route;
     match kind {
         RouteKind::Point => format!("Route: point ({read} of {total} partitions)"),
         RouteKind::Range => format!("Route: range ({read} of {total} partitions)"),
@@ -148,7 +148,7 @@ fn scan_text(scan: &ScanExec, route: Option<&Route>) -> String {
 fn operator(plan: &Arc<dyn ExecutionPlan>) -> String {
     if let Some(scatter) = plan.downcast_ref::<ScatterExec>() {
         let streams = plan.properties().partitioning.partition_count();
-        let workers = scatter.routes().iter().map(|r| r.workers).max().unwrap_or(0);
+        let workers = scatter.routes().iter().map(|r| r.groups).max().unwrap_or(0);
         let plural = |count: usize, word: &str| if count == 1 { format!("1 {word}") } else { format!("{count} {word}s") };
         return format!("Scatter: {} on {}", plural(streams, "stream"), plural(workers, "worker"));
     }

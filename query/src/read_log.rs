@@ -1,4 +1,4 @@
-//! What a serializable transaction has read, for its commit: see `worker::txn::validation`.
+//! What a serializable transaction has read, for its commit: see `group::txn::validation`.
 //!
 //! Reads are noted as the ranges of keys that are looked at, where they are sent to their owners. A range is noted before the answer is known, so a
 //! condition that finds nothing leaves a trace too.
@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use common::ids::{PartitionId, RelationId, WorkerId};
+use common::ids::{GroupId, PartitionId, RelationId};
 use parking_lot::Mutex;
 use partition::range::KeyRange;
 use partition::range_set::RangeSet;
@@ -23,31 +23,31 @@ struct Part {
 
 /// The reads so far: bounded for each partition, however many there are.
 #[derive(Debug, Default)]
-pub struct ReadLog(Mutex<BTreeMap<(WorkerId, PartitionId, RelationId), Part>>);
+pub struct ReadLog(Mutex<BTreeMap<(GroupId, PartitionId, RelationId), Part>>);
 
 impl ReadLog {
     /// Notes that a row was looked for.
-    pub fn add_key(&self, worker: WorkerId, partition: PartitionRef, relation: RelationId, key: &[u8]) {
-        self.add_range(worker, partition, relation, KeyRange::point(key));
+    pub fn add_key(&self, group: GroupId, partition: PartitionRef, relation: RelationId, key: &[u8]) {
+        self.add_range(group, partition, relation, KeyRange::point(key));
     }
 
     /// Notes that a range of rows was looked at.
-    pub fn add_range(&self, worker: WorkerId, partition: PartitionRef, relation: RelationId, range: KeyRange) {
-        self.add(worker, partition, relation, None, range.lo, range.hi);
+    pub fn add_range(&self, group: GroupId, partition: PartitionRef, relation: RelationId, range: KeyRange) {
+        self.add(group, partition, relation, None, range.lo, range.hi);
     }
 
     /// Notes that a scan reads a piece.
-    pub fn add_piece(&self, worker: WorkerId, spec: &ScanSpec, piece: &ScanPiece) {
+    pub fn add_piece(&self, group: GroupId, spec: &ScanSpec, piece: &ScanPiece) {
         let (relation, rows_of) = match spec.access {
             AccessPath::Table => (spec.storage, None),
             AccessPath::LocalIndex { storage, .. } => (storage, Some(spec.storage)),
         };
-        self.add(worker, piece.partition, relation, rows_of, piece.lo.clone(), piece.hi.clone());
+        self.add(group, piece.partition, relation, rows_of, piece.lo.clone(), piece.hi.clone());
     }
 
     fn add(
         &self,
-        worker: WorkerId,
+        group: GroupId,
         partition: PartitionRef,
         relation: RelationId,
         rows_of: Option<RelationId>,
@@ -56,16 +56,16 @@ impl ReadLog {
     ) {
         let mut parts = self.0.lock();
         let new = || Part { partition, rows_of, ranges: RangeSet::default() };
-        parts.entry((worker, partition.id, relation)).or_insert_with(new).ranges.add(lo, hi);
+        parts.entry((group, partition.id, relation)).or_insert_with(new).ranges.add(lo, hi);
     }
 
-    /// All reads, by the worker that must validate them.
-    pub fn by_worker(&self) -> BTreeMap<WorkerId, Vec<PartitionReads>> {
-        let mut out: BTreeMap<WorkerId, Vec<PartitionReads>> = BTreeMap::new();
-        for ((worker, _, relation), part) in self.0.lock().iter() {
+    /// All reads, by the group that must validate them.
+    pub fn by_group(&self) -> BTreeMap<GroupId, Vec<PartitionReads>> {
+        let mut out: BTreeMap<GroupId, Vec<PartitionReads>> = BTreeMap::new();
+        for ((group, _, relation), part) in self.0.lock().iter() {
             let ranges = part.ranges.iter().map(|(lo, hi)| (lo.clone(), hi.cloned())).collect();
             let reads = PartitionReads { partition: part.partition, relation: *relation, rows_of: part.rows_of, ranges };
-            out.entry(*worker).or_default().push(reads);
+            out.entry(*group).or_default().push(reads);
         }
         out
     }

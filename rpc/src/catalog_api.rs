@@ -1,10 +1,11 @@
 //! What the catalog does for everybody. Catalog states and changes cross as bytes: `catalog` owns their form.
 
+use crate::host_api::Members;
 use std::pin::Pin;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use common::ids::{CatalogVersion, LogPosition, Oid, Timestamp, WorkerId};
+use common::ids::{CatalogVersion, GroupId, LogPosition, Oid, Timestamp, WorkerId};
 use futures::Stream;
 use serde::{Deserialize, Serialize};
 
@@ -26,9 +27,30 @@ pub struct RegisterRequest {
     pub log_end: LogPosition,
     /// Where its rpc server listens; empty for a worker inside the catalog's own process.
     pub address: String,
-    pub groups: u32,
+    /// Where its coordinator serves clients; empty if it has none.
+    pub sql_address: String,
+    /// Its failure domain; may be empty.
+    pub zone: String,
+    /// Those of the group that it founds; 0 for a node that stores no partitions.
+    pub shards: u32,
+    pub catalog_role: CatalogRole,
+    /// The workers that `partita recover` was told are lost.
+    pub lost: Vec<WorkerId>,
+    /// The groups of other workers of a directory of `partita start`, which this worker has taken over.
+    pub adopted: Vec<GroupId>,
     /// The highest commit timestamp in its log: the oracle starts above it.
     pub last_timestamp: Timestamp,
+}
+
+/// What a node has to do with the catalog's own group.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum CatalogRole {
+    #[default]
+    None,
+    /// It may be given a replica.
+    Candidate,
+    /// It has the only copy.
+    Founder,
 }
 
 /// The catalog's answer to [`RegisterRequest`].
@@ -90,17 +112,13 @@ pub struct CatalogUpdate {
 /// Updates as they come; one may stand for several versions.
 pub type UpdateStream = Pin<Box<dyn Stream<Item = Answer<CatalogUpdate>> + Send>>;
 
-/// What the catalog does. Two implementations: the catalog service itself (in one process), and the client over the network.
+/// What the catalog does. Two implementations: the catalog service itself, and the route to it ([`crate::route`]).
 #[async_trait]
 pub trait CatalogApi: Send + Sync {
     /// Makes one change (a serialised list that takes effect as a whole), if it can; `base` is the version that the proposer had seen.
     async fn propose(&self, base: CatalogVersion, changes: Bytes) -> Answer<CatalogVersion>;
     /// Watches the state.
     async fn watch(&self) -> Answer<UpdateStream>;
-    /// Refuses a caller that has seen a state which is not in this catalog's history. Asked before each call that comes over the network.
-    fn verify_position(&self, _seen: CatalogPosition) -> Answer<()> {
-        Ok(())
-    }
     /// Takes `count` timestamps, above all that were given before: the first of a run of consecutive ones.
     async fn timestamps(&self, count: u32) -> Answer<Timestamp>;
     /// Reserves `count` ids (oids, relation ids and partition ids come from one counter): the first of a run.
@@ -113,12 +131,19 @@ pub trait CatalogApi: Send + Sync {
     async fn register(&self, request: RegisterRequest) -> Answer<Registration>;
     /// A worker is alive; one that is not heard of is marked down. 55000 tells a worker that it must stop.
     async fn heartbeat(&self, heartbeat: Heartbeat) -> Answer<()>;
+    /// A leader reports the members of its group, after it has seen that epoch of the wanted replicas.
+    async fn report_members(&self, group: GroupId, epoch: u64, members: Members) -> Answer<()>;
+
+    /// Declares a worker gone for good, unless a group would be lost with it. Its replicas are rebuilt elsewhere.
+    async fn remove_worker(&self, worker: WorkerId) -> Answer<CatalogVersion>;
+
     /// A coordinator is alive, and listens for others at this address (empty: it shares the catalog's process). One that is not heard of is forgotten, with what
     /// its open transactions have in the catalog.
     async fn coordinator_alive(&self, name: String, address: String) -> Answer<()>;
-    /// Tells that every vote of a worker below `up_to` has its decision there; learns the same of all workers that have told since the catalog began.
-    /// A worker that has committed below them all needs to remember that no more.
-    async fn votes_decided(&self, worker: WorkerId, up_to: Timestamp) -> Answer<Vec<(WorkerId, Timestamp)>>;
+    /// Tells that every vote of a group below `up_to` has its decision there; learns the same of all groups that have told since the catalog began.
+    /// A group that has committed below them all needs to remember that no more.
+    async fn votes_decided(&self, group: GroupId, up_to: Timestamp) -> Answer<Vec<(GroupId, Timestamp)>>;
+
     /// Tells the oldest snapshot that a node still reads, and learns the oldest in the cluster: what is older may go.
     async fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answer<Timestamp>;
 }

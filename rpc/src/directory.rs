@@ -1,78 +1,133 @@
-//! From a worker's id to something that can be called.
+//! From a group's id to something that can be called.
 
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use common::ids::WorkerId;
+use common::ids::GroupId;
 use parking_lot::Mutex;
 
+use crate::calls::ByValue;
 use crate::error::RpcError;
-use crate::grpc::{CoordinatorClient, Membership, WorkerClient};
+use crate::grpc::{CoordinatorClient, Membership};
+use crate::host_api::{HostApi, Transport};
+use crate::route::{GroupRoute, Member};
 use crate::worker_api::{Answer, WorkerApi};
 
-/// Finds workers. An unknown or unreachable one is an error of class 08.
+/// Finds the leaders of groups. An unknown or unreachable one is an error of class 08.
 pub trait WorkerDirectory: Send + Sync {
-    /// The worker with that id.
-    fn worker(&self, id: WorkerId) -> Answer<Arc<dyn WorkerApi>>;
-    /// Whether the worker runs in this process, so that plans and batches pass without a copy.
-    fn is_local(&self, id: WorkerId) -> bool;
+    /// The leader of that group.
+    fn leader(&self, group: GroupId) -> Answer<Arc<dyn WorkerApi>>;
+
+    /// Whether the leader runs in this process, so that plans and batches pass without a copy.
+    fn is_local(&self, group: GroupId) -> bool;
+
+    /// The host at an address.
+    fn host(&self, _address: &str) -> Answer<Arc<dyn HostApi>> {
+        Err(RpcError::NotServed("member of a cluster").into())
+    }
+
+    /// This node's zone.
+    fn zone(&self) -> &str {
+        ""
+    }
+
     /// A directory of the coordinators of the same cluster.
     fn coordinators(&self) -> CoordinatorDirectory {
         CoordinatorDirectory::default()
     }
 }
 
-#[derive(Clone)]
-enum Entry {
-    Local(Arc<dyn WorkerApi>),
-    Remote(Arc<WorkerClient>),
-}
-
-/// A directory that is kept up to date from outside: the workers of this process, and those that the catalog tells of. Reads take no lock.
+/// The groups of a database in one process. Reads take no lock.
 #[derive(Default)]
-pub struct DynamicDirectory {
-    entries: ArcSwap<HashMap<WorkerId, Entry>>,
-    membership: Membership,
+pub struct LocalDirectory(ArcSwap<HashMap<GroupId, Arc<dyn WorkerApi>>>);
+
+impl LocalDirectory {
+    /// From now on the group is served by this object.
+    pub fn set(&self, group: GroupId, leader: Arc<dyn WorkerApi>) {
+        self.0.rcu(|leaders| {
+            let mut leaders = HashMap::clone(leaders);
+            leaders.insert(group, Arc::clone(&leader));
+            leaders
+        });
+    }
 }
 
-impl DynamicDirectory {
-    /// A directory of nothing.
-    pub fn new(membership: Membership) -> Self {
-        Self { entries: ArcSwap::default(), membership }
+impl WorkerDirectory for LocalDirectory {
+    fn leader(&self, group: GroupId) -> Answer<Arc<dyn WorkerApi>> {
+        self.0.load().get(&group).cloned().ok_or_else(|| RpcError::UnknownGroup(group).into())
     }
 
-    /// From now on the worker is this object, whatever the catalog says of its address.
-    pub fn set_local(&self, id: WorkerId, worker: Arc<dyn WorkerApi>) {
-        self.entries.rcu(|entries| {
-            let mut entries = HashMap::clone(entries);
-            entries.insert(id, Entry::Local(Arc::clone(&worker)));
-            entries
-        });
+    fn is_local(&self, _: GroupId) -> bool {
+        true
+    }
+}
+
+impl fmt::Debug for LocalDirectory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.0.load().keys()).finish()
+    }
+}
+
+/// Where the replicas of a group are.
+#[derive(Clone, Debug)]
+pub struct Placement {
+    pub group: GroupId,
+    pub members: Vec<Member>,
+    pub is_replicated: bool,
+}
+
+/// The routes to the groups of a cluster, kept up to date from outside. Reads take no lock.
+#[derive(Debug)]
+pub struct ClusterDirectory {
+    routes: ArcSwap<HashMap<GroupId, Arc<ByValue<GroupRoute>>>>,
+    transport: Arc<dyn Transport>,
+    membership: Membership,
+    zone: String,
+}
+
+impl ClusterDirectory {
+    /// A directory of nothing, for a node in that zone.
+    pub fn new(transport: Arc<dyn Transport>, membership: Membership, zone: String) -> Self {
+        Self { routes: ArcSwap::default(), transport, membership, zone }
     }
 
-    /// These are the workers now, with their addresses. Who is at the same address keeps the connection; an address that cannot be one is
-    /// left out, as is the empty one of a worker inside another process.
-    pub fn update(&self, workers: &[(WorkerId, String)]) {
-        self.entries.rcu(|old| {
-            let local = old.iter().filter(|(_, entry)| matches!(entry, Entry::Local(_)));
-            let mut entries: HashMap<WorkerId, Entry> = local.map(|(id, entry)| (*id, entry.clone())).collect();
-            for (id, address) in workers {
-                if entries.contains_key(id) || address.is_empty() {
-                    continue;
-                }
-                let client = match old.get(id) {
-                    Some(Entry::Remote(client)) if client.address() == address => Ok(Arc::clone(client)),
-                    _ => WorkerClient::new(*id, address, &self.membership).map(Arc::new),
-                };
-                match client {
-                    Ok(client) => _ = entries.insert(*id, Entry::Remote(client)),
-                    Err(error) => tracing::warn!(%error, "a worker cannot be called"),
-                }
-            }
-            entries
+    /// These are the groups now. One caller at a time.
+    pub fn update(&self, placements: impl Iterator<Item = Placement>) {
+        let known = self.routes.load();
+        let routes = placements.map(|Placement { group, members, is_replicated }| {
+            let new = || Arc::new(ByValue(GroupRoute::new(group, Arc::clone(&self.transport), self.zone.clone())));
+            let route = known.get(&group).cloned().unwrap_or_else(new);
+            route.0.set_members(members, is_replicated);
+            (group, route)
         });
+        self.routes.store(Arc::new(routes.collect()));
+    }
+}
+
+impl WorkerDirectory for ClusterDirectory {
+    fn leader(&self, group: GroupId) -> Answer<Arc<dyn WorkerApi>> {
+        match self.routes.load().get(&group) {
+            Some(route) => Ok(Arc::clone(route) as Arc<dyn WorkerApi>),
+            None => Err(RpcError::UnknownGroup(group).into()),
+        }
+    }
+
+    fn is_local(&self, group: GroupId) -> bool {
+        self.routes.load().get(&group).is_some_and(|route| route.0.is_local())
+    }
+
+    fn host(&self, address: &str) -> Answer<Arc<dyn HostApi>> {
+        self.transport.host(address)
+    }
+
+    fn zone(&self) -> &str {
+        &self.zone
+    }
+
+    fn coordinators(&self) -> CoordinatorDirectory {
+        CoordinatorDirectory { clients: Mutex::default(), membership: self.membership.clone() }
     }
 }
 
@@ -99,33 +154,5 @@ impl CoordinatorDirectory {
             }
         }
         clients.values().cloned().collect()
-    }
-}
-
-impl WorkerDirectory for DynamicDirectory {
-    fn worker(&self, id: WorkerId) -> Answer<Arc<dyn WorkerApi>> {
-        match self.entries.load().get(&id) {
-            Some(Entry::Local(worker)) => Ok(Arc::clone(worker)),
-            Some(Entry::Remote(client)) => Ok(Arc::clone(client) as Arc<dyn WorkerApi>),
-            None => Err(RpcError::UnknownWorker(id).into()),
-        }
-    }
-
-    fn is_local(&self, id: WorkerId) -> bool {
-        matches!(self.entries.load().get(&id), Some(Entry::Local(_)))
-    }
-
-    fn coordinators(&self) -> CoordinatorDirectory {
-        CoordinatorDirectory { clients: Mutex::default(), membership: self.membership.clone() }
-    }
-}
-
-impl fmt::Debug for DynamicDirectory {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = |entry: &Entry| match entry {
-            Entry::Local(_) => "local".to_owned(),
-            Entry::Remote(client) => client.address().to_owned(),
-        };
-        f.debug_map().entries(self.entries.load().iter().map(|(id, entry)| (id.0, names(entry)))).finish()
     }
 }

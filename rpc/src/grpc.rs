@@ -5,7 +5,7 @@
 //! cross as an Arrow IPC stream (`batches`).
 //!
 //! Invariants:
-//! - A call is carried out only if its protocol version, its cluster and its addressee are those of the node that receives it.
+//! - A call is carried out only if its protocol version is compatible with that of the node that receives it, and its cluster and addressee are that node's.
 //! - HTTP/2 windows are the only backpressure. Each stream has its own small window and the connection's is as good as unlimited, so that a
 //!   reader who stops reading holds up no other call of its connection, and holds [`STREAM_WINDOW`] bytes at most.
 //! - Dropping a client's future or stream resets the HTTP/2 stream, which drops the server's future or stream.
@@ -24,12 +24,17 @@ pub mod fuzzing;
 mod membership;
 mod server;
 
-pub use client::{CatalogClient, CoordinatorClient, WorkerClient};
+pub use client::{CoordinatorClient, GrpcTransport};
 pub use membership::Membership;
 pub use server::{Served, serve};
 
-/// The version of the messages. Nodes of different versions refuse each other; version 1 did not state its number.
-pub const PROTOCOL: u32 = 2;
+/// The version of the messages; version 1 did not state its number.
+pub const PROTOCOL: u32 = 3;
+/// The versions that this node works with: its neighbours, from the first version that allows it. So each version must understand the one before it,
+/// and send nothing to it that it cannot read.
+const COMPATIBLE: std::ops::RangeInclusive<u32> = 3..=PROTOCOL + 1;
+/// A message between replicas that is larger does not share the connection of their heartbeats.
+const BULK_BYTES: usize = 256 << 10;
 /// The largest message, in bytes; a larger answer or request is an error.
 pub const MESSAGE_MAX: usize = 256 << 20;
 /// A batch's bytes cross in messages of this size at most.

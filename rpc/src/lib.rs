@@ -1,21 +1,27 @@
 //! The only contract between nodes.
 //!
-//! - [`worker_api`]: what a worker does for coordinators and other workers ([`worker_api::WorkerApi`]).
-//! - [`catalog_api`]: what the catalog does for everybody ([`catalog_api::CatalogApi`]).
-//! - [`coordinator_api`]: what a coordinator does for other coordinators ([`coordinator_api::CoordinatorApi`]).
-//! - [`identity`]: how nodes recognise each other.
-//! - [`grpc`]: all of them over the network (client and server). Inside one process a node is called directly, without a copy.
-//!
-//! A coordinator finds a worker through [`directory::WorkerDirectory`]: it gives the in-process object where there is one, otherwise a
-//! client over a pooled connection.
+//! | module | contents |
+//! | --- | --- |
+//! | [`worker_api`] | what a group's leader does for coordinators and other groups |
+//! | [`catalog_api`] | what the catalog does for everybody |
+//! | [`coordinator_api`] | what a coordinator does for other coordinators |
+//! | [`calls`] | the methods of the first two as values |
+//! | [`host_api`] | a process that holds replicas: it takes those values, and Raft's messages |
+//! | [`route`] | finds the leader of a group or of the catalog, and repeats calls after a failover |
+//! | [`directory`] | from a group's id to something that can be called |
+//! | [`identity`] | how nodes recognise each other |
+//! | [`grpc`] | hosts and coordinators over the network; inside one process they are called directly, without a copy |
 //!
 //! Errors cross as [`common::error::Report`], so that a worker's code, detail and hint survive the trip.
 
+pub mod calls;
 pub mod catalog_api;
 pub mod coordinator_api;
 pub mod directory;
 pub mod error;
 pub mod grpc;
+pub mod host_api;
 pub mod identity;
 pub mod locks;
+pub mod route;
 pub mod worker_api;

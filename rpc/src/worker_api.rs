@@ -1,29 +1,29 @@
-//! What a worker does for coordinators and for other workers.
+//! What a group's leader does for coordinators and for other groups.
 //!
 //! # Transactions
 //!
-//! A statement or a transaction block is a transaction with an id from the oracle. At each worker that it touches it has a *participant*,
+//! A statement or a transaction block is a transaction with an id from the oracle. At each group that it touches it has a *participant*,
 //! which holds row locks, provisional writes and, later, a vote:
 //!
 //! 1. [`WorkerApi::lock`] and [`WorkerApi::write`] take row locks; writes of a statement that commits by itself travel in
 //!    [`CommitRequest::writes`] instead, so that the common statement is one message.
-//! 2. One worker: [`WorkerApi::commit`] appends all groups' changes as one framed record, takes the commit timestamp after the locks are held, and answers
-//!    it. Several workers: [`WorkerApi::prepare`] at all of them in one round, each with the names of all. Each takes a prepare timestamp from
+//! 2. One group: [`WorkerApi::commit`] appends all shards' changes as one framed record, takes the commit timestamp after the locks are held, and answers
+//!    it. Several groups: [`WorkerApi::prepare`] at all of them in one round, each with the names of all. Each takes a prepare timestamp from
 //!    the oracle after its locks are held and makes its vote durable. The transaction **is committed** once all votes are durable; its
 //!    commit timestamp is the largest prepare timestamp. The client is told then; [`WorkerApi::decide`] follows without anyone waiting.
-//!    Before that, [`WorkerApi::undo`] voids what a worker was told to write since a timestamp: ROLLBACK TO. A savepoint itself costs no message: it is
+//!    Before that, [`WorkerApi::undo`] voids what a group was told to write since a timestamp: ROLLBACK TO. A savepoint itself costs no message: it is
 //!    the timestamp of the last write that was answered, because every later one gets a higher one from the oracle. The locks that were taken since
 //!    go, too ([`LockRequest::stage`]).
 //! 3. Who meets an undecided vote (a reader, or a participant whose coordinator is gone) asks every named participant by
 //!    [`WorkerApi::vote_of`]; a participant that has not voted answers *forbidden* and will refuse that vote for ever, so the outcome is the
 //!    same for everybody.
 //!
-//! A serializable transaction's commit or vote carries what it has read ([`Validation`]); a worker where it has only read votes too.
+//! A serializable transaction's commit or vote carries what it has read ([`Validation`]); a group where it has only read votes too.
 //!
 //! # Versions and epochs
 //!
-//! Each request names the catalog version that it was planned with and the epoch of each partition; a worker that knows a newer epoch
-//! answers SQLSTATE 55000 with `retryable` set and the message `partition map is stale`, and the coordinator plans again. A worker that knows only an older
+//! Each request names the catalog version that it was planned with and the epoch of each partition; a group that knows a newer epoch
+//! answers SQLSTATE 55000 with `retryable` set and the message `partition map is stale`, and the coordinator plans again. A group that knows only an older
 //! version first waits (bounded) for the catalog to tell it the newer one.
 
 use std::any::Any;
@@ -34,7 +34,7 @@ use arrow::record_batch::RecordBatch;
 use async_trait::async_trait;
 use bytes::Bytes;
 use common::error::Report;
-use common::ids::{CatalogVersion, Epoch, GroupId, Oid, OwnWrites, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{CatalogVersion, Epoch, GroupId, Oid, OwnWrites, PartitionId, RelationId, ShardId, Timestamp, TransactionId};
 use futures::Stream;
 use serde::{Deserialize, Serialize};
 
@@ -52,7 +52,7 @@ pub type BatchStream = Pin<Box<dyn Stream<Item = Answer<RecordBatch>> + Send>>;
 pub struct PartitionRef {
     pub id: PartitionId,
     pub epoch: Epoch,
-    pub group: GroupId,
+    pub shard: ShardId,
 }
 
 /// Which state a read sees.
@@ -75,35 +75,50 @@ pub struct ReadContext {
     pub is_known: bool,
     /// For a table that somebody keeps readers from.
     pub wait: LockWait,
+    /// Any replica whose closed timestamp has passed the snapshot may answer.
+    pub may_follow: bool,
 }
 
-/// What the reads of a statement have in common, whichever workers they go to.
+impl ReadContext {
+    /// The snapshot, if a follower may answer.
+    pub fn follower_snapshot(&self) -> Option<Timestamp> {
+        match self.at {
+            ReadAt::Snapshot(at) if self.may_follow && !self.is_known => Some(at),
+            ReadAt::Snapshot(_) | ReadAt::Newest => None,
+        }
+    }
+}
+
+/// What the reads of a statement have in common, whichever groups they go to.
 #[derive(Clone, Debug)]
 pub struct Reading {
     pub catalog_version: CatalogVersion,
     pub at: ReadAt,
     pub own: Option<ReadingTransaction>,
     pub wait: LockWait,
+    /// As [`ReadContext::may_follow`].
+    pub may_follow: bool,
 }
 
 /// The transaction that a reader belongs to.
 #[derive(Clone, Debug)]
 pub struct ReadingTransaction {
     pub writes: OwnWrites,
-    /// The workers where it holds something that its reads rely on.
-    pub known_at: Vec<WorkerId>,
+    /// The groups where it holds something that its reads rely on.
+    pub known_at: Vec<GroupId>,
 }
 
 impl Reading {
-    /// What a read at that worker carries.
-    pub fn at_worker(&self, worker: WorkerId) -> ReadContext {
+    /// What a read at that group carries.
+    pub fn at_group(&self, group: GroupId) -> ReadContext {
         let own = self.own.as_ref();
         ReadContext {
             catalog_version: self.catalog_version,
             at: self.at,
             own: own.map(|own| own.writes),
-            is_known: own.is_some_and(|own| own.known_at.contains(&worker)),
+            is_known: own.is_some_and(|own| own.known_at.contains(&group)),
             wait: self.wait,
+            may_follow: self.may_follow,
         }
     }
 }
@@ -158,7 +173,7 @@ pub enum Precondition {
     None,
 }
 
-/// One row to write. The worker maintains the relation's local indexes itself, and checks unique ones.
+/// One row to write. The group maintains the relation's local indexes itself, and checks unique ones.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RowWrite {
     pub key: Bytes,
@@ -208,7 +223,7 @@ pub struct LockRequest {
     pub wait: LockWait,
     /// With [`WaitLimit::Skip`](crate::locks::WaitLimit::Skip): no more rows than this, the first of `keys` that can be locked.
     pub rows_max: Option<u32>,
-    /// The transaction has been here before: one that is not here any more (the worker has restarted) is refused, because its locks are gone.
+    /// The transaction has been here before: one that is not here any more (the leader has restarted or changed) is refused, because its locks are gone.
     pub is_known: bool,
     /// Of the transaction: each savepoint and each return to one begins the next. Calls from before a return that arrive after it are refused, and the locks
     /// that were taken since go with it.
@@ -235,7 +250,7 @@ impl LockedRow {
     }
 }
 
-/// Locks a table at one worker, as LOCK TABLE does.
+/// Locks a table at one group, as LOCK TABLE does.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct LockTableRequest {
     pub catalog_version: CatalogVersion,
@@ -305,7 +320,7 @@ pub struct PartitionReads {
     pub ranges: Vec<(Bytes, Option<Bytes>)>,
 }
 
-/// The last writes of a transaction that touched this worker alone, and its commit.
+/// The last writes of a transaction that touched this group alone, and its commit.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CommitRequest {
     pub catalog_version: CatalogVersion,
@@ -327,13 +342,13 @@ pub enum CommitResponse {
     Refused(WriteOutcome),
 }
 
-/// The vote of one of several workers.
+/// The vote of one of several groups.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PrepareRequest {
     pub catalog_version: CatalogVersion,
     pub transaction: TransactionId,
-    /// All workers whose votes make the commit.
-    pub participants: Vec<WorkerId>,
+    /// All groups whose votes make the commit.
+    pub participants: Vec<GroupId>,
     pub writes: Vec<PartitionWrites>,
     pub wait: LockWait,
     /// As [`LockRequest::is_known`].
@@ -364,6 +379,8 @@ pub enum Vote {
     Decided(Outcome),
     /// It had not voted and never will.
     Forbidden,
+    /// As [`Self::Forbidden`] for a transaction of several groups. One of a single group is so old that its commit may have been forgotten.
+    Forgotten,
 }
 
 /// The plan of a fragment: the part of a plan that runs beside the partitions that it reads.
@@ -371,8 +388,14 @@ pub enum Vote {
 pub enum FragmentPlan {
     /// `datafusion-proto` bytes of the physical plan.
     Encoded(Bytes),
-    /// The plan itself, inside one process: an `Arc<dyn ExecutionPlan>` that `query` wraps and unwraps.
-    Local(Arc<dyn Any + Send + Sync>),
+    /// The plan itself, for a leader inside this process.
+    Local(Arc<dyn LocalPlan>),
+}
+
+/// A plan that `query` wraps and unwraps.
+pub trait LocalPlan: Any + Send + Sync {
+    /// As [`FragmentPlan::Encoded`], for a leader that has left this process since the plan was made.
+    fn encode(&self) -> Answer<Bytes>;
 }
 
 impl std::fmt::Debug for FragmentPlan {
@@ -407,14 +430,14 @@ pub struct IndexLag {
     pub changes: u64,
 }
 
-/// Changes to the entries of an asynchronous global index, from one source group's log.
+/// Changes to the entries of an asynchronous global index, from one source shard's log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct IndexFeedRequest {
     pub catalog_version: CatalogVersion,
     pub index: Oid,
     /// The key space that is fed. An index that is rebuilt gets another one, whose watermark the feed of the old one must not move.
     pub storage: RelationId,
-    pub source: (WorkerId, GroupId),
+    pub source: (GroupId, ShardId),
     /// The watermark that the sender believes the receiver to have; another one makes the receiver answer its own and change nothing.
     pub after: Timestamp,
     /// The watermark once these changes are in.
@@ -440,7 +463,7 @@ pub struct PartitionSize {
     pub bytes: u64,
 }
 
-/// What an operator asks of a worker's disk.
+/// What an operator asks of a group's disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum StorageTask {
     /// CHECKPOINT: flushes the memtables.
@@ -449,7 +472,7 @@ pub enum StorageTask {
     Compact(Timestamp),
 }
 
-/// What a worker does. Two implementations: the worker itself (in one process), and the client over the network.
+/// What a group's leader does. Two implementations: the leader itself, and the route to it ([`crate::route`]).
 #[async_trait]
 pub trait WorkerApi: Send + Sync {
     /// Reads rows by key; one answer for each key, in order.
@@ -460,7 +483,7 @@ pub trait WorkerApi: Send + Sync {
     async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream>;
     /// Locks rows.
     async fn lock(&self, request: LockRequest) -> Answer<Vec<LockedRow>>;
-    /// Locks a table until the transaction ends, against what others do at this worker.
+    /// Locks a table until the transaction ends, against what others do at this group.
     async fn lock_table(&self, request: LockTableRequest) -> Answer<()>;
     /// Locks an advisory key for the session that `wait` names; answers whether it has it (a wait with a limit of its own is an error when it
     /// ends, one that does not wait is `false`).
@@ -483,7 +506,7 @@ pub trait WorkerApi: Send + Sync {
     async fn write(&self, request: WriteRequest) -> Answer<WriteResponse>;
     /// Voids a transaction's latest writes; answers a timestamp above theirs and below those of all later ones.
     async fn undo(&self, request: UndoRequest) -> Answer<Timestamp>;
-    /// Commits on this worker alone.
+    /// Commits on this group alone.
     async fn commit(&self, request: CommitRequest) -> Answer<CommitResponse>;
     /// Votes.
     async fn prepare(&self, request: PrepareRequest) -> Answer<PrepareResponse>;
@@ -495,16 +518,16 @@ pub trait WorkerApi: Send + Sync {
     async fn keep_alive(&self, transactions: Vec<TransactionId>) -> Answer<()>;
     /// Takes a batch of an asynchronous index's changes; answers the watermark that is durable now.
     async fn index_feed(&self, request: IndexFeedRequest) -> Answer<Timestamp>;
-    /// Waits until the index partitions that this worker owns have seen every source up to `at`, at most `wait_ms`; answers whether they have. The
+    /// Waits until the index partitions that this group owns have seen every source up to `at`, at most `wait_ms`; answers whether they have. The
     /// answer is about the entries in `storage`: it is `false` once the index has another key space.
     async fn index_fresh(&self, version: CatalogVersion, index: Oid, storage: RelationId, at: Timestamp, wait_ms: u32) -> Answer<bool>;
-    /// How far asynchronous indexes are behind the partitions that this worker owns.
+    /// How far asynchronous indexes are behind the partitions that this group owns.
     async fn index_lag(&self) -> Answer<Vec<IndexLag>>;
-    /// Builds a new local index over the rows of the partitions that this worker owns (idempotent); answers the number of entries, or the
+    /// Builds a new local index over the rows of the partitions that this group owns (idempotent); answers the number of entries, or the
     /// duplicate that a unique index met.
     async fn build_index(&self, catalog_version: CatalogVersion, index: Oid) -> Answer<Result<u64, WriteOutcome>>;
     /// Sizes of partitions (estimates).
     async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>) -> Answer<Vec<PartitionSize>>;
-    /// Carries out a task on the worker's disk, and returns when it is done.
+    /// Carries out a task on the group's disk, and returns when it is done.
     async fn maintain(&self, task: StorageTask) -> Answer<()>;
 }

@@ -12,7 +12,12 @@ const MORE_HELP: &str = "\
 One process:
   partita                                        # then: psql -h localhost -U postgres
 
-A cluster, each node a process of its own:
+A replicated cluster; clients connect to any node:
+  partita node --data n1 --rpc 127.0.0.1:7401 --listen 127.0.0.1:5431
+  partita node --data n2 --rpc 127.0.0.1:7402 --listen 127.0.0.1:5432 --join 127.0.0.1:7401
+  partita node --data n3 --rpc 127.0.0.1:7403 --listen 127.0.0.1:5433 --join 127.0.0.1:7401
+
+A cluster with a process for each role:
   partita catalog --data catalog --rpc 127.0.0.1:7400
   partita worker --data worker1 --rpc 127.0.0.1:7411 --join 127.0.0.1:7400
   partita worker --data worker2 --rpc 127.0.0.1:7412 --join 127.0.0.1:7400
@@ -37,7 +42,9 @@ pub(crate) struct Arguments {
 pub(crate) enum Command {
     /// A whole database in one process: the catalog, one or more workers, and a coordinator.
     Start(StartArguments),
-    /// The node that keeps schemas, placements and time. A cluster has one.
+    /// A node of a replicated cluster, with all three roles. Without --join it founds a cluster.
+    Node(NodeArguments),
+    /// A node that keeps schemas, placements and time. Without --join it founds a cluster.
     Catalog(CatalogArguments),
     /// A node that keeps partitions. A cluster has as many as it likes.
     Worker(WorkerArguments),
@@ -45,6 +52,8 @@ pub(crate) enum Command {
     Coordinator(CoordinatorArguments),
     /// Verifies the checksums and the completeness of a stopped node's data directory; changes nothing.
     Check(CheckArguments),
+    /// Makes a stopped node usable again after a majority of the replicas is lost for good. It may lose acknowledged commits.
+    Recover(RecoverArguments),
     /// Creates the certificates that --cluster-tls takes.
     Certs(CertsArguments),
     /// Prints the completion script for a shell.
@@ -56,9 +65,24 @@ pub(crate) enum Command {
 
 #[derive(Debug, Args)]
 pub(crate) struct CheckArguments {
-    /// The data directory of `start`, `catalog` or `worker` [default: partita-data].
+    /// The data directory of `start`, `node`, `catalog` or `worker` [default: partita-data].
     #[arg(long, env = "PARTITA_DATA", value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) common: CommonArguments,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RecoverArguments {
+    /// The data directory of `node`, `catalog` or `worker` [default: partita-data].
+    #[arg(long, env = "PARTITA_DATA", value_name = "DIR")]
+    pub(crate) data: Option<PathBuf>,
+    /// The workers that will never come back, separated by commas; the same on every survivor. Without it, the replicas are only listed.
+    #[arg(long, value_name = "WORKER", value_delimiter = ',')]
+    pub(crate) lost: Vec<u32>,
+    /// As the node is started with [default: 4].
+    #[arg(long, env = "PARTITA_GROUPS", value_name = "N")]
+    pub(crate) groups: Option<u64>,
     #[command(flatten)]
     pub(crate) common: CommonArguments,
 }
@@ -78,6 +102,12 @@ pub(crate) struct ClusterArguments {
     /// A directory from `partita certs`: nodes use mutual TLS, and refuse whoever has no certificate of the cluster.
     #[arg(long, env = "PARTITA_CLUSTER_TLS", value_name = "DIR")]
     pub(crate) cluster_tls: Option<PathBuf>,
+    /// The address under which other nodes reach this one; without a port, the one of --rpc [default: where --rpc listens].
+    #[arg(long, env = "PARTITA_ADVERTISE", value_name = "HOST[:PORT]")]
+    pub(crate) advertise: Option<String>,
+    /// This node's failure domain: copies go to different zones, and stale reads stay in the zone where they can [default: none].
+    #[arg(long, env = "PARTITA_ZONE", value_name = "NAME")]
+    pub(crate) zone: Option<String>,
 }
 
 #[derive(Debug, Default, Args)]
@@ -134,7 +164,7 @@ pub(crate) struct StartArguments {
     /// Workers in this process; can grow, not shrink [default: as many as the directory has; 1 in a new one].
     #[arg(long, env = "PARTITA_WORKERS", value_name = "N")]
     pub(crate) workers: Option<u64>,
-    /// Groups of each worker's partitions; can grow, not shrink [default: 4].
+    /// Base files of each worker; can grow, not shrink [default: 4].
     #[arg(long, env = "PARTITA_GROUPS", value_name = "N")]
     pub(crate) groups: Option<u64>,
     #[command(flatten)]
@@ -151,6 +181,13 @@ pub(crate) struct CatalogArguments {
     /// Where other nodes connect; port 0 takes a free one [default: 127.0.0.1:7400].
     #[arg(long, env = "PARTITA_RPC", value_name = "HOST:PORT")]
     pub(crate) rpc: Option<String>,
+    /// Addresses of a cluster's catalog, separated by commas: this node adds a replica to it. Not read from the environment or the file,
+    /// whose value is meant for workers and coordinators.
+    #[arg(long, value_name = "HOST:PORT,…")]
+    pub(crate) join: Option<String>,
+    /// The copies of a cluster that this node founds; later, ALTER SYSTEM SET partita.replicas [default: 3].
+    #[arg(long, env = "PARTITA_REPLICAS", value_name = "N")]
+    pub(crate) replicas: Option<u64>,
     #[command(flatten)]
     pub(crate) cluster: ClusterArguments,
     #[command(flatten)]
@@ -165,13 +202,10 @@ pub(crate) struct WorkerArguments {
     /// Where other nodes connect; port 0 takes a free one [default: 127.0.0.1:0].
     #[arg(long, env = "PARTITA_RPC", value_name = "HOST:PORT")]
     pub(crate) rpc: Option<String>,
-    /// Where the catalog listens [default: 127.0.0.1:7400].
-    #[arg(long, env = "PARTITA_JOIN", value_name = "HOST:PORT")]
+    /// Addresses of the catalog or of `partita node`s, separated by commas [default: 127.0.0.1:7400].
+    #[arg(long, env = "PARTITA_JOIN", value_name = "HOST:PORT,…")]
     pub(crate) join: Option<String>,
-    /// The address under which other nodes reach this one; without a port, the one of --rpc [default: where --rpc listens].
-    #[arg(long, env = "PARTITA_ADVERTISE", value_name = "HOST[:PORT]")]
-    pub(crate) advertise: Option<String>,
-    /// Groups of this worker's partitions; can grow, not shrink [default: 4].
+    /// Base files of this worker's own group; can grow until it is replicated, not shrink [default: 4].
     #[arg(long, env = "PARTITA_GROUPS", value_name = "N")]
     pub(crate) groups: Option<u64>,
     /// The memory budget of this process, in MB: fragments of statements, and caches [default: 2048].
@@ -185,15 +219,40 @@ pub(crate) struct WorkerArguments {
 
 #[derive(Debug, Args)]
 pub(crate) struct CoordinatorArguments {
-    /// Where the catalog listens [default: 127.0.0.1:7400].
-    #[arg(long, env = "PARTITA_JOIN", value_name = "HOST:PORT")]
+    /// Addresses of the catalog or of `partita node`s, separated by commas [default: 127.0.0.1:7400].
+    #[arg(long, env = "PARTITA_JOIN", value_name = "HOST:PORT,…")]
     pub(crate) join: Option<String>,
     /// Where other nodes connect; port 0 takes a free one [default: 127.0.0.1:0].
     #[arg(long, env = "PARTITA_RPC", value_name = "HOST:PORT")]
     pub(crate) rpc: Option<String>,
-    /// The address under which other nodes reach this one; without a port, the one of --rpc [default: where --rpc listens].
-    #[arg(long, env = "PARTITA_ADVERTISE", value_name = "HOST[:PORT]")]
-    pub(crate) advertise: Option<String>,
+    #[command(flatten)]
+    pub(crate) client: ClientArguments,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArguments,
+    #[command(flatten)]
+    pub(crate) common: CommonArguments,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct NodeArguments {
+    /// The data directory; made if it is not there. One of `start` or `worker` is taken over [default: partita-data].
+    #[arg(long, env = "PARTITA_DATA", value_name = "DIR")]
+    pub(crate) data: Option<PathBuf>,
+    /// Where other nodes connect [default: 127.0.0.1:7400].
+    #[arg(long, env = "PARTITA_RPC", value_name = "HOST:PORT")]
+    pub(crate) rpc: Option<String>,
+    /// Addresses of nodes of a cluster, separated by commas; needed for the first start only.
+    #[arg(long, env = "PARTITA_JOIN", value_name = "HOST:PORT,…")]
+    pub(crate) join: Option<String>,
+    /// The copies of a cluster that this node founds; later, ALTER SYSTEM SET partita.replicas [default: 3].
+    #[arg(long, env = "PARTITA_REPLICAS", value_name = "N")]
+    pub(crate) replicas: Option<u64>,
+    /// Base files of this node's own group; can grow until it is replicated, not shrink [default: 4].
+    #[arg(long, env = "PARTITA_GROUPS", value_name = "N")]
+    pub(crate) groups: Option<u64>,
+    /// Listen beyond loopback although clients are not authenticated, or --cluster-tls is not given.
+    #[arg(long, env = "PARTITA_INSECURE")]
+    pub(crate) insecure: bool,
     #[command(flatten)]
     pub(crate) client: ClientArguments,
     #[command(flatten)]

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::path::Path;
 
 use catalog::store::Store;
+use replication::store::{FOUNDED, JOURNAL, REPLICAS};
 
 use crate::data_directory::{DataDirectory, Kind};
 use crate::error::ServerError;
@@ -12,8 +13,14 @@ use crate::error::ServerError;
 pub(crate) fn run(path: &Path) -> Result<(), ServerError> {
     let data = DataDirectory::inspect(path)?;
     let mut parts: Vec<(std::path::PathBuf, Vec<String>)> = Vec::new();
-    let mut workers = if data.kind() == Kind::Worker { vec![data.part("worker")] } else { Vec::new() };
-    if data.kind() != Kind::Worker {
+    let replicas: Vec<_> = std::fs::read_dir(data.part(REPLICAS)).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    // Replicas take the place of the parts that a node began with.
+    let is_expected = |name, kinds: &[Kind]| data.part(name).exists() || (kinds.contains(&data.kind()) && !data.part(REPLICAS).exists());
+    let mut workers = Vec::from_iter(is_expected(FOUNDED, &[Kind::Worker, Kind::Node]).then(|| data.part(FOUNDED)));
+    workers.extend((!replicas.is_empty() || data.part(JOURNAL).exists()).then(|| data.part(JOURNAL)));
+    // One without this file was being written from a snapshot, and is removed at the next start.
+    workers.extend(replicas.into_iter().filter(|replica| replica.join("FORMAT").exists()));
+    if is_expected("catalog", &[Kind::Start, Kind::Catalog]) {
         let catalog = Store::check(&data.part("catalog"));
         if data.kind() == Kind::Start {
             let known = catalog.iter().flat_map(|state| state.workers().map(|worker| worker.id.0)).max().unwrap_or(0);

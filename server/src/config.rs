@@ -1,5 +1,7 @@
 //! Settings: defaults, under the file, under the environment, under the command line.
 
+use catalog::objects::ClusterSettings;
+use common::ids::WorkerId;
 use std::path::{Path, PathBuf};
 
 use clap_complete::Shell;
@@ -7,8 +9,10 @@ use coordinator::wire::{Policy, Rule, TlsFiles};
 use serde::Deserialize;
 
 use crate::arguments::{
-    Arguments, Auth, CatalogArguments, ClientArguments, Command, CommonArguments, CoordinatorArguments, StartArguments, WorkerArguments,
+    Arguments, Auth, CatalogArguments, ClientArguments, ClusterArguments, Command, CommonArguments, CoordinatorArguments, NodeArguments,
+    StartArguments, WorkerArguments,
 };
+use crate::data_directory::Kind;
 use crate::error::{ServerError, invalid, plain};
 
 const DATA: &str = "partita-data";
@@ -35,10 +39,10 @@ pub(crate) struct Config {
 #[derive(Debug)]
 pub(crate) enum Settings {
     Start(StartSettings),
-    Catalog(CatalogSettings),
-    Worker(WorkerSettings),
+    Host(Box<HostSettings>),
     Coordinator(CoordinatorSettings),
     Check { data: PathBuf },
+    Recover { data: PathBuf, lost: Vec<WorkerId>, groups: u32 },
     Certs { directory: PathBuf, hosts: Vec<String> },
     Completions { shell: Shell },
 }
@@ -65,30 +69,34 @@ pub(crate) struct StartSettings {
     pub(crate) client: ClientSettings,
 }
 
+/// How a node takes part in a cluster.
 #[derive(Debug)]
-pub(crate) struct CatalogSettings {
-    pub(crate) data: PathBuf,
+pub(crate) struct NetworkSettings {
     pub(crate) rpc: String,
+    pub(crate) advertise: Option<String>,
     pub(crate) cluster_tls: Option<PathBuf>,
+    pub(crate) zone: String,
+    pub(crate) join: Vec<String>,
 }
 
+/// Of `node`, `catalog` and `worker`.
 #[derive(Debug)]
-pub(crate) struct WorkerSettings {
+pub(crate) struct HostSettings {
+    pub(crate) kind: Kind,
     pub(crate) data: PathBuf,
-    pub(crate) rpc: String,
-    pub(crate) cluster_tls: Option<PathBuf>,
-    pub(crate) join: String,
-    pub(crate) advertise: Option<String>,
+    pub(crate) network: NetworkSettings,
+    /// 0 for a node that stores no partitions.
     pub(crate) groups: u32,
     pub(crate) memory_bytes_max: usize,
+    pub(crate) replicas: u32,
+    /// Of a node with a coordinator.
+    pub(crate) client: Option<ClientSettings>,
+    pub(crate) is_insecure: bool,
 }
 
 #[derive(Debug)]
 pub(crate) struct CoordinatorSettings {
-    pub(crate) join: String,
-    pub(crate) rpc: String,
-    pub(crate) cluster_tls: Option<PathBuf>,
-    pub(crate) advertise: Option<String>,
+    pub(crate) network: NetworkSettings,
     pub(crate) client: ClientSettings,
 }
 
@@ -113,6 +121,9 @@ struct File {
     advertise: Option<String>,
     join: Option<String>,
     cluster_tls: Option<PathBuf>,
+    zone: Option<String>,
+    replicas: Option<u64>,
+    insecure: Option<bool>,
 }
 
 impl File {
@@ -159,6 +170,8 @@ impl Config {
         let command = arguments.command.unwrap_or(Command::Start(arguments.start));
         let common = match &command {
             Command::Start(a) => &a.common,
+            Command::Node(a) => &a.common,
+            Command::Recover(a) => &a.common,
             Command::Catalog(a) => &a.common,
             Command::Worker(a) => &a.common,
             Command::Coordinator(a) => &a.common,
@@ -170,8 +183,14 @@ impl Config {
         let log = log.clone().or_else(|| file.log.clone()).unwrap_or_else(|| LOG.to_owned());
         let settings = match command {
             Command::Start(arguments) => Settings::Start(start(arguments, file)?),
-            Command::Catalog(arguments) => Settings::Catalog(catalog(arguments, file)),
-            Command::Worker(arguments) => Settings::Worker(worker(arguments, file)?),
+            Command::Node(arguments) => Settings::Host(Box::new(node(arguments, file)?)),
+            Command::Catalog(arguments) => Settings::Host(Box::new(catalog(arguments, file)?)),
+            Command::Worker(arguments) => Settings::Host(Box::new(worker(arguments, file)?)),
+            Command::Recover(arguments) => Settings::Recover {
+                data: arguments.data.or(file.data).unwrap_or_else(|| DATA.into()),
+                lost: arguments.lost.into_iter().map(WorkerId).collect(),
+                groups: groups(arguments.groups.or(file.groups))?,
+            },
             Command::Coordinator(arguments) => Settings::Coordinator(coordinator(arguments, file)?),
             Command::Check(arguments) => Settings::Check { data: arguments.data.or(file.data).unwrap_or_else(|| DATA.into()) },
             Command::Certs(arguments) => Settings::Certs { directory: arguments.directory, hosts: arguments.hosts },
@@ -191,35 +210,75 @@ fn start(arguments: StartArguments, file: File) -> Result<StartSettings, ServerE
     })
 }
 
-fn catalog(arguments: CatalogArguments, file: File) -> CatalogSettings {
-    CatalogSettings {
-        data: arguments.data.or(file.data).unwrap_or_else(|| "partita-catalog".into()),
-        cluster_tls: arguments.cluster.cluster_tls.or(file.cluster_tls),
-        rpc: arguments.rpc.or(file.rpc).unwrap_or_else(|| CATALOG_RPC.to_owned()),
-    }
+fn node(arguments: NodeArguments, file: File) -> Result<HostSettings, ServerError> {
+    let client = client(arguments.client, &file, arguments.common.config)?;
+    Ok(HostSettings {
+        kind: Kind::Node,
+        network: network(
+            arguments.cluster,
+            &file,
+            arguments.rpc,
+            CATALOG_RPC,
+            arguments.join.as_ref().or(file.join.as_ref()).map_or("", String::as_str),
+        ),
+        data: arguments.data.or(file.data).unwrap_or_else(|| DATA.into()),
+        groups: groups(arguments.groups.or(file.groups))?,
+        memory_bytes_max: client.memory_bytes_max,
+        replicas: replicas(arguments.replicas.or(file.replicas))?,
+        client: Some(client),
+        is_insecure: arguments.insecure || file.insecure.unwrap_or(false),
+    })
 }
 
-fn worker(arguments: WorkerArguments, file: File) -> Result<WorkerSettings, ServerError> {
-    Ok(WorkerSettings {
+fn catalog(arguments: CatalogArguments, file: File) -> Result<HostSettings, ServerError> {
+    Ok(HostSettings {
+        kind: Kind::Catalog,
+        network: network(arguments.cluster, &file, arguments.rpc, CATALOG_RPC, arguments.join.as_deref().unwrap_or("")),
+        data: arguments.data.or(file.data).unwrap_or_else(|| "partita-catalog".into()),
+        groups: 0,
+        memory_bytes_max: 0,
+        replicas: replicas(arguments.replicas.or(file.replicas))?,
+        client: None,
+        is_insecure: true,
+    })
+}
+
+fn worker(arguments: WorkerArguments, file: File) -> Result<HostSettings, ServerError> {
+    Ok(HostSettings {
+        kind: Kind::Worker,
+        network: joining(arguments.cluster, &file, arguments.rpc, arguments.join)?,
         data: arguments.data.or(file.data).unwrap_or_else(|| "partita-worker".into()),
-        cluster_tls: arguments.cluster.cluster_tls.or(file.cluster_tls),
-        rpc: arguments.rpc.or(file.rpc).unwrap_or_else(|| ANY_RPC.to_owned()),
-        join: arguments.join.or(file.join).unwrap_or_else(|| CATALOG_RPC.to_owned()),
-        advertise: arguments.advertise.or(file.advertise),
-        memory_bytes_max: memory(arguments.memory_mb.or(file.memory_mb))?,
         groups: groups(arguments.groups.or(file.groups))?,
+        memory_bytes_max: memory(arguments.memory_mb.or(file.memory_mb))?,
+        replicas: ClusterSettings::REPLICAS,
+        client: None,
+        is_insecure: true,
     })
 }
 
 fn coordinator(arguments: CoordinatorArguments, file: File) -> Result<CoordinatorSettings, ServerError> {
     let client = client(arguments.client, &file, arguments.common.config)?;
-    Ok(CoordinatorSettings {
-        join: arguments.join.or(file.join).unwrap_or_else(|| CATALOG_RPC.to_owned()),
-        cluster_tls: arguments.cluster.cluster_tls.or(file.cluster_tls),
-        rpc: arguments.rpc.or(file.rpc).unwrap_or_else(|| ANY_RPC.to_owned()),
-        advertise: arguments.advertise.or(file.advertise),
-        client,
-    })
+    Ok(CoordinatorSettings { network: joining(arguments.cluster, &file, arguments.rpc, arguments.join)?, client })
+}
+
+/// Of a node that cannot found a cluster.
+fn joining(arguments: ClusterArguments, file: &File, rpc: Option<String>, join: Option<String>) -> Result<NetworkSettings, ServerError> {
+    let network = network(arguments, file, rpc, ANY_RPC, join.or_else(|| file.join.clone()).as_deref().unwrap_or(CATALOG_RPC));
+    if network.join.is_empty() { Err(invalid("--join", "it names no address")) } else { Ok(network) }
+}
+
+fn network(arguments: ClusterArguments, file: &File, rpc: Option<String>, default_rpc: &str, join: &str) -> NetworkSettings {
+    NetworkSettings {
+        rpc: rpc.or_else(|| file.rpc.clone()).unwrap_or_else(|| default_rpc.to_owned()),
+        advertise: arguments.advertise.or_else(|| file.advertise.clone()),
+        cluster_tls: arguments.cluster_tls.or_else(|| file.cluster_tls.clone()),
+        zone: arguments.zone.or_else(|| file.zone.clone()).unwrap_or_default(),
+        join: join.split(',').map(str::trim).filter(|address| !address.is_empty()).map(str::to_owned).collect(),
+    }
+}
+
+fn replicas(asked: Option<u64>) -> Result<u32, ServerError> {
+    asked.map_or(Ok(ClusterSettings::REPLICAS), |n| within("replicas", n, 1, ClusterSettings::REPLICAS_MAX.into()).map(small))
 }
 
 fn client(arguments: ClientArguments, file: &File, path: Option<PathBuf>) -> Result<ClientSettings, ServerError> {

@@ -9,12 +9,15 @@ use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use common::ids::GroupId;
+use replication::store::FOUNDED;
+
 use crate::error::ServerError;
 
 /// The file's name.
 const MARK: &str = "PARTITA";
 /// The format of the directory as a whole; its parts have their own.
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 /// The line that follows the first complete start.
 const COMPLETE: &str = "complete";
 /// Only the owner gets in: the directory holds all rows and the roles' password hashes.
@@ -26,6 +29,7 @@ const IGNORED: [&str; 1] = ["lost+found"];
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     Start,
+    Node,
     Catalog,
     Worker,
 }
@@ -34,6 +38,7 @@ impl Kind {
     fn line(self, format: u32) -> String {
         let name = match self {
             Self::Start => "start",
+            Self::Node => "node",
             Self::Catalog => "catalog",
             Self::Worker => "worker",
         };
@@ -42,8 +47,18 @@ impl Kind {
 
     /// Whether the text of a mark, if it is one of this kind, says that all parts were created. Format 1 did not say, and is taken to be complete.
     fn is_complete(self, mark: &str) -> Option<bool> {
-        let known = [(self.line(1), true), (self.line(FORMAT), false), (self.complete(), true)];
-        known.into_iter().find(|(text, _)| text == mark).map(|(_, is_complete)| is_complete)
+        let later = (2..=FORMAT).flat_map(|format| [(self.line(format), false), (format!("{}{COMPLETE}\n", self.line(format)), true)]);
+        // A mark that has replaced a longer one is padded with newlines.
+        later
+            .chain([(self.line(1), true)])
+            .find(|(text, _)| mark.strip_prefix(text.as_str()).is_some_and(|rest| rest.bytes().all(|byte| byte == b'\n')))
+            .map(|(_, is_complete)| is_complete)
+    }
+
+    /// Likewise for a mark of any kind whose directory this kind can take over.
+    fn takes(self, mark: &str) -> Option<bool> {
+        let others: &[Self] = if self == Self::Node { &[Self::Start, Self::Worker] } else { &[] };
+        self.is_complete(mark).or_else(|| others.iter().find_map(|other| other.is_complete(mark)))
     }
 
     fn complete(self) -> String {
@@ -75,7 +90,7 @@ impl DataDirectory {
             OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path.join(MARK)).map_err(failed)?;
         let found = lock_and_read(&mark, path)?;
         let has_parts = has_parts(path).map_err(failed)?;
-        let is_complete = match kind.is_complete(&found) {
+        let is_complete = match kind.takes(&found) {
             Some(is_complete) => is_complete,
             // New, or a crash came between the making and the writing: nothing else was written then.
             None if found.is_empty() && !has_parts => false,
@@ -83,8 +98,8 @@ impl DataDirectory {
         };
         let directory = Self { path: path.to_path_buf(), kind, is_complete, mark };
         let current = if is_complete { kind.complete() } else { kind.line(FORMAT) };
-        if found != current {
-            directory.write_mark(&current)?;
+        if found.trim_end() != current.trim_end() {
+            directory.write_mark(&format!("{current:\n<width$}", width = found.len()))?;
         }
         if let Err(error) = std::fs::set_permissions(path, Permissions::from_mode(MODE)) {
             tracing::warn!(path = %path.display(), %error, "other users of this machine may be able to read the data directory");
@@ -99,7 +114,8 @@ impl DataDirectory {
             _ => ServerError::DataIo { path: path.to_path_buf(), cause },
         })?;
         let found = lock_and_read(&mark, path)?;
-        let known = [Kind::Start, Kind::Catalog, Kind::Worker].into_iter().find_map(|kind| Some((kind, kind.is_complete(&found)?)));
+        let known =
+            [Kind::Start, Kind::Node, Kind::Catalog, Kind::Worker].into_iter().find_map(|kind| Some((kind, kind.is_complete(&found)?)));
         let (kind, is_complete) = known.ok_or_else(|| other_mark(path, &found, Kind::Start))?;
         Ok(Self { path: path.to_path_buf(), kind, is_complete, mark })
     }
@@ -138,6 +154,16 @@ impl DataDirectory {
     /// The directory of a worker of `partita start`, counted from 1.
     pub(crate) fn worker(&self, number: u32) -> PathBuf {
         self.part(&format!("worker-{number}"))
+    }
+
+    /// For a directory of `partita start` that a node takes over: makes its first worker the node's own, and returns the directories of the others.
+    pub(crate) fn take_over_workers(&self) -> Result<Vec<(GroupId, PathBuf)>, ServerError> {
+        let failed = |cause| ServerError::DataIo { path: self.path.clone(), cause };
+        if self.worker(1).exists() {
+            std::fs::rename(self.worker(1), self.part(FOUNDED)).and_then(|()| File::open(&self.path)?.sync_all()).map_err(failed)?;
+        }
+        let others = (2..=self.workers(None)?).map(|number| (GroupId(number), self.worker(number)));
+        Ok(others.filter(|(_, path)| path.exists()).collect())
     }
 
     /// How many workers to start: those that are there and those that are asked for in addition.

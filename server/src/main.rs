@@ -1,9 +1,9 @@
-//! The `partita` binary: one process as a whole database (`partita start`), or as one node of a cluster (`partita catalog`, `worker`,
-//! `coordinator`).
+//! The `partita` binary: one process as a whole database (`partita start`), or as one node of a cluster (`partita node`, or
+//! `catalog`, `worker`, `coordinator` for one role).
 //!
 //! - [`arguments`]: the command line. [`config`]: what it, the environment, a file and the defaults come to.
 //! - [`data_directory`]: whose directory this is, and that no other process has it.
-//! - [`check`]: verifies a stopped node's directory. [`completions`]: completion scripts for shells.
+//! - [`check`]: verifies a stopped node's directory. [`recover`]: recovers one from the loss of a majority. [`completions`]: completion scripts for shells.
 //! - [`nodes`]: what each kind of process consists of, how it starts and how it stops.
 //!
 //! Invariants: a process that cannot start says why in one line on stderr and ends with 1; one that is told to stop (SIGINT, SIGTERM)
@@ -18,6 +18,7 @@ mod error;
 mod listeners;
 mod log_filter;
 mod nodes;
+mod recover;
 mod signals;
 
 use std::io::IsTerminal;
@@ -64,8 +65,8 @@ fn run(arguments: Arguments) -> Result<(), ServerError> {
         signals::watch(stop.clone())?;
         match config.settings {
             Settings::Start(settings) => nodes::start::run(settings, stop).await,
-            Settings::Catalog(settings) => nodes::catalog::run(settings, stop).await,
-            Settings::Worker(settings) => nodes::worker::run(settings, stop).await,
+            Settings::Host(settings) => Box::pin(nodes::host::run(*settings, stop)).await,
+            Settings::Recover { data, lost, groups } => Box::pin(recover::run(&data, &lost, groups)).await,
             Settings::Coordinator(settings) => nodes::coordinator::run(settings, stop).await,
             Settings::Check { data } => check::run(&data),
             Settings::Certs { directory, hosts } => listeners::certs::run(&directory, &hosts),

@@ -3,23 +3,18 @@
 //! All start in the same order: bind the ports, claim the data directory, open what is on disk, say that it is ready; and stop in the
 //! opposite one: no new clients, then the storage, then what all hung on.
 
-pub(crate) mod catalog;
 pub(crate) mod coordinator;
+pub(crate) mod host;
 pub(crate) mod start;
-pub(crate) mod worker;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::catalog::client::CatalogCache;
-use ::catalog::service::CatalogService;
-use ::catalog::store::Store;
+use catalog::store::{Store, Stored};
 use common::clock::{Clock, SystemClock};
-use rpc::catalog_api::CatalogApi;
-use rpc::directory::DynamicDirectory;
-use rpc::grpc::{CatalogClient, Membership};
-use storage::EngineOptions;
+use common::error::Report;
+use rpc::grpc::Membership;
 use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 
@@ -32,9 +27,9 @@ fn clock() -> Arc<dyn Clock> {
     Arc::new(SystemClock::new())
 }
 
-/// The storage of one of a process's workers. Together they get 3/8 of the memory budget at most; statements get the rest.
-fn storage_options(directory: PathBuf, groups: u32, memory_bytes: usize, workers: u32) -> EngineOptions {
-    EngineOptions { groups, ..EngineOptions::new(directory) }.within(memory_bytes / 8 * 3 / workers as usize)
+/// The storage of a process gets 3/8 of the memory budget at most; statements get the rest.
+fn storage_memory(memory_bytes: usize) -> usize {
+    memory_bytes / 8 * 3
 }
 
 /// Gives the statements of this process what the storage leaves of its memory, and a place to spill to.
@@ -51,64 +46,27 @@ fn membership(cluster_tls: Option<&Path>) -> Result<Membership, ServerError> {
 }
 
 /// Opens the catalog of a directory; a new one only if the directory has never had one.
-fn open_catalog(data: &DataDirectory, clock: Arc<dyn Clock>) -> Result<Arc<CatalogService>, ServerError> {
-    let directory = data.part("catalog");
-    let required = if data.is_complete() { Store::require(&directory).map_err(Into::into) } else { Ok(()) };
-    required.and_then(|()| CatalogService::open(&directory, clock)).map_err(ServerError::part("cannot open the catalog"))
+fn open_catalog(data: &DataDirectory) -> Result<(Store, Stored), Report> {
+    let directory = data.part(cluster::CATALOG_DIRECTORY);
+    if data.is_complete() {
+        Store::require(&directory)?;
+    }
+    Ok(Store::open(&directory)?)
 }
 
-/// What a node has once it has reached the catalog.
-struct Joined {
-    catalog: Arc<dyn CatalogApi>,
-    cache: Arc<CatalogCache>,
-    directory: Arc<DynamicDirectory>,
-}
-
-/// Waits for the catalog at an address, and follows it until `beside`; `None` if `stop` comes first.
-async fn join(
-    address: &str,
-    membership: &Membership,
-    stop: &CancellationToken,
-    beside: &CancellationToken,
-) -> Result<Option<Joined>, ServerError> {
-    let failed = || ServerError::part("cannot join the cluster");
-    let catalog: Arc<dyn CatalogApi> = Arc::new(CatalogClient::new(address, membership).map_err(|error| failed()(error.into()))?);
-    let Some(cache) = stop.run_until_cancelled(CatalogCache::start(Arc::clone(&catalog), beside.clone())).await else { return Ok(None) };
-    let cache = cache.map_err(failed())?;
-    let directory = Arc::new(DynamicDirectory::new(membership.clone()));
-    follow_workers(&cache, &directory, beside.clone());
-    Ok(Some(Joined { catalog, cache, directory }))
-}
-
-/// Serves as long as the node can follow the catalog; otherwise stops it, and fails with the reason.
-async fn while_following(
-    cache: &CatalogCache,
+/// Serves until the node has `failed`; then stops it, and fails with that reason.
+async fn unless_failed(
+    failed: impl Future<Output = Report>,
     stop: &CancellationToken,
     serving: impl Future<Output = Result<(), ServerError>>,
 ) -> Result<(), ServerError> {
     let mut serving = std::pin::pin!(serving);
     let reason = tokio::select! {
         served = &mut serving => return served,
-        reason = cache.failed() => reason,
+        reason = failed => reason,
     };
     stop.cancel();
     serving.await.and(Err(ServerError::part("cannot stay in the cluster")(reason)))
-}
-
-/// Keeps the directory as the catalog tells: what is known now at once, the rest until `stop`.
-fn follow_workers(cache: &Arc<CatalogCache>, directory: &Arc<DynamicDirectory>, stop: CancellationToken) {
-    let (cache, directory) = (Arc::clone(cache), Arc::clone(directory));
-    let mut versions = cache.subscribe();
-    let update = move || {
-        let workers: Vec<_> = cache.current().workers().map(|worker| (worker.id, worker.address.clone())).collect();
-        directory.update(&workers);
-    };
-    update();
-    common::tasks::spawn("workers", async move {
-        while let Some(Ok(())) = stop.run_until_cancelled(versions.changed()).await {
-            update();
-        }
-    });
 }
 
 /// Waits for the end of a task that serves clients: it comes when the process is told to stop, and within a limit then. An end before that

@@ -176,7 +176,7 @@ impl Cluster {
         let cache = CatalogCache::start(Arc::clone(&catalog), CancellationToken::new()).await?;
         let disk = self.network.disk(place).ok_or_else(|| Report::internal("a worker without a disk"))?;
         let options = EngineOptions {
-            groups: 2,
+            shards: 2,
             segment_bytes: SEGMENT_BYTES,
             memtable_bytes_max: MEMTABLE_BYTES_MAX,
             base_cache_bytes: CACHE_BYTES,

@@ -20,7 +20,7 @@ use crate::cluster::Cluster;
 use crate::network::Place;
 use crate::session::Connection;
 
-/// Its rows are one family for each worker, in several groups.
+/// Its rows are one family for each worker, in several shards.
 const LOCAL: &str = "local_counters";
 /// Its rows are one family, on all workers.
 const SHARED: &str = "shared_counters";
@@ -104,9 +104,16 @@ fn counter(cluster: &Cluster, state: &CatalogState, table: &str, id: i32) -> Opt
     let map = state.partition_map(table.storage)?;
     let owner = &map.partitions[state.bounds(table.storage)?.route(&key)];
     let request = GetRequest {
-        context: ReadContext { catalog_version: state.version(), at: ReadAt::Newest, own: None, is_known: false, wait: LockWait::FOREVER },
+        context: ReadContext {
+            catalog_version: state.version(),
+            at: ReadAt::Newest,
+            own: None,
+            is_known: false,
+            wait: LockWait::FOREVER,
+            may_follow: false,
+        },
         relation: table.storage,
-        partition: PartitionRef { id: owner.id, epoch: owner.epoch, group: owner.group },
+        partition: PartitionRef { id: owner.id, epoch: owner.epoch, shard: owner.shard },
         keys: vec![key.into()],
     };
     Some(Counter { id, place: cluster.registry.place(owner.worker)?, request })

@@ -271,6 +271,11 @@ impl Disk for SimulatedDisk {
         self.change_name(NameChange { path: path.to_owned(), file: None, from: None })
     }
 
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        let inside: Vec<_> = self.state.lock().names.keys().filter(|name| name.starts_with(path)).cloned().collect();
+        inside.iter().try_for_each(|name| self.remove(name))
+    }
+
     fn list(&self, directory: &Path) -> io::Result<Vec<String>> {
         self.check()?;
         let state = self.state.lock();

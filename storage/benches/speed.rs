@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::clock::{Clock, SystemClock};
-use common::ids::{GroupId, RelationId, Timestamp, TransactionId};
+use common::ids::{RelationId, ShardId, Timestamp, TransactionId};
 use storage::{Change, Engine, EngineOptions, Frame, ReadOutcome, Record, ScanRange};
 
-const GROUP: GroupId = GroupId(0);
+const SHARD: ShardId = ShardId(0);
 const TABLE: RelationId = RelationId(7);
 const ROWS: u64 = 1_000_000;
 const ROWS_PER_FRAME: u64 = 1000;
@@ -27,8 +27,8 @@ fn load(engine: &Engine, step: u64, offset: u64, at: u64, tag: Option<u64>) {
         let changes: Vec<_> = (first..first + ROWS_PER_FRAME).map(|row| change((row * step + offset) % ROWS)).collect();
         let at = Timestamp(at);
         let frame: Frame = match tag {
-            None => vec![(GROUP, Record::Write { at, changes })],
-            Some(id) => vec![(GROUP, Record::Provisional { transaction: TransactionId(id), at, changes })],
+            None => vec![(SHARD, Record::Write { at, changes })],
+            Some(id) => vec![(SHARD, Record::Provisional { transaction: TransactionId(id), at, changes })],
         };
         engine.append_buffered(&[frame]).unwrap();
     }
@@ -42,12 +42,12 @@ fn scan(engine: &Engine, reverse: bool, at: u64) -> u64 {
         rows += u64::from(value[0] == 7);
         ControlFlow::Continue(())
     };
-    engine.view(GROUP).scan(range, Timestamp(at), None, &mut count).unwrap();
+    engine.view(SHARD).scan(range, Timestamp(at), None, &mut count).unwrap();
     rows
 }
 
 fn gets(engine: &Engine, count: u64, at: u64) {
-    let view = engine.view(GROUP);
+    let view = engine.view(SHARD);
     let mut key = 1u64;
     for _ in 0..count {
         key = key.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -97,7 +97,7 @@ fn main() {
     bench.time("checkpoint of a tenth", ROWS / 10, 2e4, || engine.checkpoint().unwrap());
     bench.time("sync appends", 2000, 100.0, || {
         for at in 0..2000 {
-            engine.append(&[vec![(GROUP, Record::Write { at: Timestamp(30 + at), changes: vec![change(at)] })]]).unwrap();
+            engine.append(&[vec![(SHARD, Record::Write { at: Timestamp(30 + at), changes: vec![change(at)] })]]).unwrap();
         }
     });
     engine.shut_down().unwrap();
@@ -105,7 +105,7 @@ fn main() {
     let engine = bench.time("opening after a clean stop", 1, 5.0, || open(dir.path(), 64 << 20));
     bench.time("a provisional load", ROWS, 5e4, || load(&engine, 1, 0, 5000, Some(4000)));
     println!("memory after it: {} MiB", engine.stats().memtable_bytes >> 20);
-    engine.append(&[vec![(GROUP, Record::Decide { transaction: TransactionId(4000), outcome: Some(Timestamp(6000)) })]]).unwrap();
+    engine.append(&[vec![(SHARD, Record::Decide { transaction: TransactionId(4000), outcome: Some(Timestamp(6000)) })]]).unwrap();
     bench.time("scan of tagged rows", ROWS, 2e5, || assert_eq!(scan(&engine, false, 7000), ROWS));
     engine.set_oldest_snapshot(Timestamp(7000));
     std::thread::sleep(Duration::from_secs(1));

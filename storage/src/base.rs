@@ -1,4 +1,4 @@
-//! A group's base: one redb file with everything that checkpoints have flushed.
+//! A shard's base: one redb file with everything that checkpoints have flushed.
 //!
 //! Five tables: `versions` (see [`crate::version`]), `metadata` (what [`crate::Record::Metadata`] wrote last), `tagged` (how many tagged versions of each
 //! transaction are in `versions`), `stale` (keys that have versions which no snapshot needs once the oldest snapshot has passed a timestamp) and
@@ -11,7 +11,7 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
-use common::ids::{GroupId, LogPosition, RelationId, Timestamp, TransactionId};
+use common::ids::{LogPosition, RelationId, ShardId, Timestamp, TransactionId};
 use parking_lot::Mutex;
 use redb::{Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTableMetadata, TableDefinition, WriteTransaction};
 
@@ -51,7 +51,7 @@ pub(crate) const DROPPED: &str = "dropped";
 /// A base file, open.
 #[derive(Debug)]
 pub(crate) struct Base {
-    pub(crate) group: GroupId,
+    pub(crate) shard: ShardId,
     pub(crate) path: Arc<Path>,
     instance: Arc<Instance>,
     /// Earlier openings of the same file. This one does not know their readers, so it must not write while there are any.
@@ -82,6 +82,7 @@ pub(crate) struct BaseView {
     pub(crate) newest: Timestamp,
     /// There are tagged versions.
     pub(crate) has_tags: bool,
+    tagged: ReadOnlyTable<u64, u64>,
     /// What scans have made columns of.
     pub(crate) blocks: Arc<Blocks>,
     _instance: Arc<Instance>,
@@ -107,9 +108,9 @@ pub(crate) struct BaseState {
 pub(crate) type Metadata = Vec<(Vec<u8>, Vec<u8>)>;
 
 impl Base {
-    fn new(group: GroupId, instance: Instance, columns: &Arc<ColumnCache>) -> Self {
+    fn new(shard: ShardId, instance: Instance, columns: &Arc<ColumnCache>) -> Self {
         let (path, blocks) = (Arc::clone(&instance.file.path), Mutex::new(Arc::new(Blocks::new(columns))));
-        Self { group, path, instance: Arc::new(instance), superseded: Vec::new(), columns: Arc::clone(columns), blocks }
+        Self { shard, path, instance: Arc::new(instance), superseded: Vec::new(), columns: Arc::clone(columns), blocks }
     }
 
     /// Goes on with another opening of the same file. A commit that had failed may be part of it, so no columns are kept.
@@ -178,7 +179,7 @@ impl Base {
             let tagged = transaction.open_table(TAGGED).map_err(StorageError::base(path))?;
             let has_tags = !tagged.is_empty().map_err(StorageError::base(path))?;
             let blocks = Arc::clone(&self.blocks.lock());
-            Ok(BaseView { path: Arc::clone(&self.path), versions, newest, has_tags, blocks, _instance: Arc::clone(&self.instance) })
+            Ok(BaseView { path: Arc::clone(&self.path), versions, newest, has_tags, tagged, blocks, _instance: Arc::clone(&self.instance) })
         })
     }
 
@@ -193,7 +194,7 @@ impl Base {
     }
 
     /// Runs `read` on a table as it is now.
-    fn read<K: redb::Key + 'static, V: redb::Value + 'static, T>(
+    pub(crate) fn read<K: redb::Key + 'static, V: redb::Value + 'static, T>(
         &self,
         table: TableDefinition<'static, K, V>,
         read: impl FnOnce(ReadOnlyTable<K, V>) -> Result<T, redb::StorageError>,
@@ -255,6 +256,16 @@ impl BaseView {
     /// How many versions there are.
     pub(crate) fn len(&self) -> Result<u64, StorageError> {
         self.versions.len().map_err(StorageError::base(&self.path))
+    }
+
+    /// Whether one of these transactions has tagged versions here.
+    pub(crate) fn has_any_tag(&self, transactions: impl Iterator<Item = TransactionId>) -> Result<bool, StorageError> {
+        for id in transactions {
+            if guarded(|| self.tagged.get(id.0).map(|count| count.is_some()).map_err(StorageError::base(&self.path)))? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The size of the versions in a range of keys; counting stops at `limit`.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use common::ids::{GroupId, LogPosition};
+use common::ids::{LogPosition, ShardId};
 
 use crate::base::BaseFiles;
 use crate::checkpoint_file::CheckpointState;
@@ -19,7 +19,7 @@ use crate::log::LogFiles;
 use crate::record::Record;
 use crate::witness::{Mark, Witness};
 
-/// Verifies the directory of a worker that was stopped or killed, in any format that this version opens. Returns what is wrong with it: the first problem
+/// Verifies the directory of a group that was stopped or killed, in any format that this version opens. Returns what is wrong with it: the first problem
 /// of each file, and of the log as a whole.
 ///
 /// # Errors
@@ -51,7 +51,7 @@ impl Findings {
 }
 
 /// How far each base has applied the log; `None` for one that cannot be read.
-type Applied = BTreeMap<GroupId, Option<LogPosition>>;
+type Applied = BTreeMap<ShardId, Option<LogPosition>>;
 
 /// Reads everything in a directory that is locked.
 pub(crate) fn inspect(disk: &Arc<dyn Disk>, directory: &Path, format: Format) -> Findings {
@@ -72,27 +72,27 @@ pub(crate) fn inspect(disk: &Arc<dyn Disk>, directory: &Path, format: Format) ->
     let bases = BaseFiles::offline(Arc::clone(disk), directory, format.identity().map_or(0, |identity| identity.id));
     let listed = findings.note(bases.list()).unwrap_or_default();
     let mut applied = Applied::new();
-    for (group, sequence_min) in state.clone().unwrap_or_default().expected_bases(listed) {
-        applied.insert(group, findings.note(inspect_base(&bases, format, group, sequence_min)));
+    for (shard, sequence_min) in state.clone().unwrap_or_default().expected_bases(listed) {
+        applied.insert(shard, findings.note(inspect_base(&bases, format, shard, sequence_min)));
     }
     let position = state.map(|state| state.position);
     let log = Log { disk, directory, identity: format.identity(), mark };
     if let Some(end) = findings.note(log.inspect(position, &bases, &applied)) {
         findings.log_end = end;
-        for (group, applied) in applied {
-            findings.note(check_not_ahead(&bases.path(group), applied.unwrap_or_default(), end));
+        for (shard, applied) in applied {
+            findings.note(check_not_ahead(&bases.path(shard), applied.unwrap_or_default(), end));
         }
     }
     findings
 }
 
-fn inspect_base(bases: &BaseFiles, format: Format, group: GroupId, sequence_min: u64) -> Result<LogPosition, StorageError> {
+fn inspect_base(bases: &BaseFiles, format: Format, shard: ShardId, sequence_min: u64) -> Result<LogPosition, StorageError> {
     let is_format_1 = match format {
         Format::First => true,
-        Format::Incomplete(_) => bases.is_format_1(group)?,
+        Format::Incomplete(_) => bases.is_format_1(shard)?,
         Format::Current(_) => false,
     };
-    let base = bases.inspect(group, (!is_format_1).then_some(sequence_min))?;
+    let base = bases.inspect(shard, (!is_format_1).then_some(sequence_min))?;
     base.check_headers()?;
     Ok(base.state()?.applied)
 }
@@ -118,9 +118,9 @@ impl Log<'_> {
             return Ok(LogPosition(0));
         }
         let tail = files.replay(files.start().min(checkpoint), synced_end, &mut |end, frame| {
-            for (group, record) in frame.iter().filter(|_| end <= checkpoint && self.identity.is_none()) {
-                let path = || bases.path(*group).to_path_buf();
-                match (record, applied.get(group)) {
+            for (shard, record) in frame.iter().filter(|_| end <= checkpoint && self.identity.is_none()) {
+                let path = || bases.path(*shard).to_path_buf();
+                match (record, applied.get(shard)) {
                     (Record::Prepare { .. } | Record::Decide { .. } | Record::Undo { .. }, _) => {}
                     (_, None) => return Err(StorageError::Missing { path: path() }),
                     (_, Some(Some(applied))) if *applied < end => {

@@ -8,7 +8,7 @@
 //! | 4 | CRC-32 of the rest |
 //! | number | the directory's identity |
 //! | number | the checkpoint's number |
-//! | list | bases: group, sequence number |
+//! | list | bases: shard, sequence number |
 //! | 3 numbers | log position, highest timestamp, oldest snapshot |
 //! | list | transactions: id, list of undone spans, state |
 //!
@@ -19,7 +19,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::ids::{GroupId, LogPosition, Timestamp, TransactionId, WorkerId};
+use common::ids::{GroupId, LogPosition, ShardId, Timestamp, TransactionId};
 
 use crate::codec::{Reader, put_u64};
 use crate::directory::{FORMAT, Format, write_file};
@@ -46,7 +46,7 @@ pub(crate) struct CheckpointState {
     /// Counts the checkpoints.
     pub(crate) number: u64,
     /// The bases that exist, each with its sequence number.
-    pub(crate) bases: BTreeMap<GroupId, u64>,
+    pub(crate) bases: BTreeMap<ShardId, u64>,
     pub(crate) position: LogPosition,
     pub(crate) last_timestamp: Timestamp,
     pub(crate) oldest_snapshot: Timestamp,
@@ -60,8 +60,8 @@ impl CheckpointState {
         put_u64(&mut out, self.directory);
         put_u64(&mut out, self.number);
         put_u64(&mut out, self.bases.len() as u64);
-        for (group, sequence) in &self.bases {
-            put_u64(&mut out, u64::from(group.0));
+        for (shard, sequence) in &self.bases {
+            put_u64(&mut out, u64::from(shard.0));
             put_u64(&mut out, *sequence);
         }
         put_u64(&mut out, self.position.0);
@@ -81,13 +81,13 @@ impl CheckpointState {
                 State::Prepared { at, participants } => {
                     out.push(1);
                     put_u64(&mut out, at.0);
-                    put_workers(&mut out, participants);
+                    put_groups(&mut out, participants);
                 }
                 State::Committed { at, decided, participants } => {
                     out.push(2);
                     put_u64(&mut out, at.0);
                     put_u64(&mut out, decided.0);
-                    put_workers(&mut out, participants);
+                    put_groups(&mut out, participants);
                 }
                 State::Aborted { decided } => {
                     out.push(3);
@@ -114,7 +114,7 @@ impl CheckpointState {
         if *magic == MAGIC {
             (state.directory, state.number) = (reader.u64()?, reader.u64()?);
             for _ in 0..reader.count()? {
-                state.bases.insert(GroupId(reader.u32()?), reader.u64()?);
+                state.bases.insert(ShardId(reader.u32()?), reader.u64()?);
             }
         }
         state.position = LogPosition(reader.u64()?);
@@ -145,9 +145,9 @@ impl CheckpointState {
         }
     }
 
-    /// The groups that have a base or must have one, each with the least sequence number that it may have.
-    pub(crate) fn expected_bases(&self, listed: Vec<GroupId>) -> BTreeMap<GroupId, u64> {
-        listed.into_iter().map(|group| (group, 0)).chain(self.bases.clone()).collect()
+    /// The shards that have a base or must have one, each with the least sequence number that it may have.
+    pub(crate) fn expected_bases(&self, listed: Vec<ShardId>) -> BTreeMap<ShardId, u64> {
+        listed.into_iter().map(|shard| (shard, 0)).chain(self.bases.clone()).collect()
     }
 
     pub(crate) fn store(&self, disk: &dyn Disk, directory: &Path) -> Result<(), StorageError> {
@@ -164,14 +164,14 @@ fn decode_undone(reader: &mut Reader<'_>) -> Option<Undone> {
     Some(undone)
 }
 
-fn put_workers(out: &mut Vec<u8>, workers: &[WorkerId]) {
-    put_u64(out, workers.len() as u64);
-    workers.iter().for_each(|worker| put_u64(out, u64::from(worker.0)));
+fn put_groups(out: &mut Vec<u8>, groups: &[GroupId]) {
+    put_u64(out, groups.len() as u64);
+    groups.iter().for_each(|group| put_u64(out, u64::from(group.0)));
 }
 
-fn decode_workers(reader: &mut Reader<'_>) -> Option<Arc<[WorkerId]>> {
+fn decode_groups(reader: &mut Reader<'_>) -> Option<Arc<[GroupId]>> {
     let count = reader.count()?;
-    (0..count).map(|_| reader.u32().map(WorkerId)).collect()
+    (0..count).map(|_| reader.u32().map(GroupId)).collect()
 }
 
 fn decode_state(reader: &mut Reader<'_>, has_participants: bool) -> Option<State> {
@@ -179,11 +179,11 @@ fn decode_state(reader: &mut Reader<'_>, has_participants: bool) -> Option<State
         0 => State::Open,
         1 => {
             let at = Timestamp(reader.u64()?);
-            State::Prepared { at, participants: decode_workers(reader)? }
+            State::Prepared { at, participants: decode_groups(reader)? }
         }
         2 => {
             let (at, decided) = (Timestamp(reader.u64()?), LogPosition(reader.u64()?));
-            State::Committed { at, decided, participants: if has_participants { decode_workers(reader)? } else { Arc::default() } }
+            State::Committed { at, decided, participants: if has_participants { decode_groups(reader)? } else { Arc::default() } }
         }
         3 => State::Aborted { decided: LogPosition(reader.u64()?) },
         _ => return None,
@@ -203,17 +203,17 @@ mod tests {
         let state = CheckpointState {
             directory: 9,
             number: 3,
-            bases: BTreeMap::from([(GroupId(0), 12), (GroupId(5), 7)]),
+            bases: BTreeMap::from([(ShardId(0), 12), (ShardId(5), 7)]),
             position: LogPosition(77),
             last_timestamp: Timestamp(u64::MAX),
             oldest_snapshot: Timestamp(5),
             transactions: vec![
                 (TransactionId(1), Entry::new(State::Open)),
-                (TransactionId(2), Entry::new(State::Prepared { at: Timestamp(9), participants: vec![WorkerId(1), WorkerId(7)].into() })),
+                (TransactionId(2), Entry::new(State::Prepared { at: Timestamp(9), participants: vec![GroupId(1), GroupId(7)].into() })),
                 (
                     TransactionId(3),
                     Entry {
-                        state: State::Committed { at: Timestamp(11), decided: LogPosition(70), participants: vec![WorkerId(2)].into() },
+                        state: State::Committed { at: Timestamp(11), decided: LogPosition(70), participants: vec![GroupId(2)].into() },
                         undone,
                     },
                 ),

@@ -13,11 +13,10 @@
 //! The last field tells a torn tail from corruption: a damaged frame followed by a whole one is a torn tail as long as the whole one was
 //! written before the damaged one was synced (the disk may persist pages in any order), and corruption otherwise.
 //!
-//! The body is, for each record, the group, a term and an index (both 0 as long as a group has one copy; there so that replication needs no new
-//! format), a kind and the record's fields. Integers are little-endian base-128 varints, byte strings have their length before them.
+//! The body is, for each record, the shard, two reserved numbers (both 0), a kind and the record's fields. Integers are little-endian base-128 varints, byte strings have their length before them.
 
 use bytes::Bytes;
-use common::ids::{GroupId, LogPosition, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{GroupId, LogPosition, RelationId, ShardId, Timestamp, TransactionId};
 
 use crate::record::{Change, Frame, Record};
 
@@ -34,6 +33,7 @@ const DECIDE: u8 = 4;
 const METADATA: u8 = 5;
 const DROP_RANGE: u8 = 6;
 const UNDO: u8 = 7;
+const OPAQUE: u8 = 8;
 
 /// Ties frames to their data directory: the CRC of a frame at or after `from` starts from `key`, so that a segment of another directory has no valid
 /// frame. Frames before `from` were written in format 1, and their CRC starts from 0.
@@ -90,8 +90,8 @@ impl Header {
 /// The first byte of every frame, to search for.
 pub(crate) const FIRST_BYTE: u8 = MAGIC[0];
 
-/// A bound of a frame's encoded body: what [`encode_frame`] writes is at most this long.
-pub(crate) fn body_bound(frame: &Frame) -> usize {
+/// A bound of a frame's encoded body: what [`encode_body`] writes is at most this long.
+pub fn body_bound(frame: &Frame) -> usize {
     const NUMBER: usize = 10;
     let change = |change: &Change| {
         let values = change.value.as_ref().map_or(0, Bytes::len) + change.before.as_ref().map_or(0, Bytes::len);
@@ -101,6 +101,7 @@ pub(crate) fn body_bound(frame: &Frame) -> usize {
         Record::Write { changes, .. } | Record::Provisional { changes, .. } => changes.iter().map(change).sum(),
         Record::Prepare { participants, .. } => participants.len() * NUMBER,
         Record::Decide { .. } | Record::Undo { .. } => 0,
+        Record::Opaque(bytes) => bytes.len(),
         Record::Metadata { key, value } => key.len() + value.as_ref().map_or(0, Bytes::len),
         Record::DropRange { lo, hi, .. } => lo.len() + hi.as_ref().map_or(0, Bytes::len),
     };
@@ -111,13 +112,17 @@ pub(crate) fn body_bound(frame: &Frame) -> usize {
 pub(crate) fn encode_frame(frame: &Frame, position: LogPosition, durable: LogPosition, seal: Seal, out: &mut Vec<u8>) {
     let start = out.len();
     out.extend_from_slice(&[0; HEADER]);
-    for (group, record) in frame {
-        put_u64(out, u64::from(group.0));
-        put_u64(out, 0);
-        put_u64(out, 0);
+    encode_body(frame, out);
+    write_header(&mut out[start..], position, durable, seal);
+}
+
+/// Appends the body of a frame to `out`.
+pub fn encode_body(frame: &Frame, out: &mut Vec<u8>) {
+    for (shard, record) in frame {
+        put_u64(out, u64::from(shard.0));
+        out.extend_from_slice(&[0, 0]);
         encode_record(record, out);
     }
-    write_header(&mut out[start..], position, durable, seal);
 }
 
 /// Fills in the first [`HEADER`] bytes of a frame whose body follows them.
@@ -150,8 +155,8 @@ fn encode_record(record: &Record, out: &mut Vec<u8>) {
             put_u64(out, transaction.0);
             put_u64(out, at.0);
             put_u64(out, participants.len() as u64);
-            for worker in participants {
-                put_u64(out, u64::from(worker.0));
+            for group in participants {
+                put_u64(out, u64::from(group.0));
             }
         }
         Record::Decide { transaction, outcome } => {
@@ -169,6 +174,10 @@ fn encode_record(record: &Record, out: &mut Vec<u8>) {
             out.push(METADATA);
             put_bytes(out, key);
             put_option(out, value.as_ref(), |out, value| put_bytes(out, value));
+        }
+        Record::Opaque(bytes) => {
+            out.push(OPAQUE);
+            put_bytes(out, bytes);
         }
         Record::DropRange { relation, lo, hi } => {
             out.push(DROP_RANGE);
@@ -277,13 +286,13 @@ impl<'a> Reader<'a> {
 }
 
 /// Reads a body. `None` when it is not one.
-pub(crate) fn decode_body(body: &Bytes) -> Option<Frame> {
+pub fn decode_body(body: &Bytes) -> Option<Frame> {
     let mut reader = Reader::new(body);
     let mut frame = Frame::new();
     while !reader.at_end() {
-        let group = GroupId(reader.u32()?);
-        let (_term, _index) = (reader.u64()?, reader.u64()?);
-        frame.push((group, decode_record(&mut reader)?));
+        let shard = ShardId(reader.u32()?);
+        let _reserved = (reader.u64()?, reader.u64()?);
+        frame.push((shard, decode_record(&mut reader)?));
     }
     Some(frame)
 }
@@ -299,7 +308,7 @@ fn decode_record(reader: &mut Reader<'_>) -> Option<Record> {
         PREPARE => {
             let (transaction, at) = (TransactionId(reader.u64()?), Timestamp(reader.u64()?));
             let count = reader.count()?;
-            let participants = (0..count).map(|_| reader.u32().map(WorkerId)).collect::<Option<_>>()?;
+            let participants = (0..count).map(|_| reader.u32().map(GroupId)).collect::<Option<_>>()?;
             Record::Prepare { transaction, at, participants }
         }
         DECIDE => {
@@ -307,6 +316,7 @@ fn decode_record(reader: &mut Reader<'_>) -> Option<Record> {
         }
         UNDO => Record::Undo { transaction: TransactionId(reader.u64()?), after: Timestamp(reader.u64()?), at: Timestamp(reader.u64()?) },
         METADATA => Record::Metadata { key: reader.bytes()?, value: reader.option(Reader::bytes)? },
+        OPAQUE => Record::Opaque(reader.bytes()?),
         DROP_RANGE => Record::DropRange { relation: RelationId(reader.u32()?), lo: reader.bytes()?, hi: reader.option(Reader::bytes)? },
         _ => return None,
     })
@@ -352,7 +362,7 @@ mod tests {
         prop_oneof![
             (time(), changes()).prop_map(|(at, changes)| Record::Write { at, changes }),
             (id(), time(), changes()).prop_map(|(transaction, at, changes)| Record::Provisional { transaction, at, changes }),
-            (id(), time(), proptest::collection::vec(any::<u32>().prop_map(WorkerId), 0..4))
+            (id(), time(), proptest::collection::vec(any::<u32>().prop_map(GroupId), 0..4))
                 .prop_map(|(transaction, at, participants)| Record::Prepare { transaction, at, participants }),
             (id(), proptest::option::of(time())).prop_map(|(transaction, outcome)| Record::Decide { transaction, outcome }),
             (id(), time(), time()).prop_map(|(transaction, after, at)| Record::Undo { transaction, after, at }),
@@ -366,7 +376,7 @@ mod tests {
     }
 
     fn frame() -> impl Strategy<Value = Frame> {
-        proptest::collection::vec((any::<u32>().prop_map(GroupId), record()), 0..5)
+        proptest::collection::vec((any::<u32>().prop_map(ShardId), record()), 0..5)
     }
 
     proptest! {

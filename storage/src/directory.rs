@@ -6,7 +6,7 @@
 //! | `CHECKPOINT` | where recovery begins, and the least sequence number of each base | its number in `SYNCED` |
 //! | `SYNCED` | which segments the log has and how far it is durable | its number in `CHECKPOINT` |
 //! | `log/<position>.seg` | frames | `SYNCED` |
-//! | `base/<group>.redb` | what checkpoints have flushed | `CHECKPOINT` |
+//! | `base/<shard>.redb` | what checkpoints have flushed | `CHECKPOINT` |
 //! | `LOCK` | locked while an engine is open | |
 //! | `RESERVE` | disk space for the day when there is no other | |
 //!

@@ -82,6 +82,9 @@ pub trait Disk: Send + Sync + Debug {
     fn list(&self, directory: &Path) -> io::Result<Vec<String>>;
     /// Makes a directory and those above it.
     fn create_dir(&self, path: &Path) -> io::Result<()>;
+    /// Removes a directory with all that is in it, if it is there.
+    fn remove_dir(&self, path: &Path) -> io::Result<()>;
+
     /// Makes the names in a directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
     /// Makes an empty file, if it is not there, and locks it against other processes; `None` when another one has it.
@@ -171,6 +174,10 @@ impl Disk for RealDisk {
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(path)
+    }
+
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        fs::remove_dir_all(path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use common::ids::{GroupId, LogPosition, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{GroupId, LogPosition, RelationId, ShardId, Timestamp, TransactionId};
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 
 use crate::base::BaseFiles;
@@ -33,6 +33,7 @@ use crate::witness::Witness;
 
 mod background;
 mod checkpoint;
+mod committed;
 mod compaction;
 mod options;
 mod recovery;
@@ -48,14 +49,14 @@ const SHORT_BYTES: usize = 64 << 10;
 /// How long an append at once waits for others.
 const SHORT_WAIT: Duration = Duration::from_micros(200);
 
-/// A transaction that was not decided when the engine was opened.
+/// A transaction that the log has no decision for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecoveredTransaction {
     pub id: TransactionId,
     /// Open or prepared.
     pub state: TransactionState,
     /// What a prepared one has written, each key once, in order; empty for an open one, which can only be aborted.
-    pub keys: Vec<(GroupId, RelationId, Bytes)>,
+    pub keys: Vec<(ShardId, RelationId, Bytes)>,
 }
 
 /// Sizes and counts.
@@ -75,9 +76,9 @@ pub struct EngineStats {
     pub syncs: u64,
 }
 
-/// One group's state.
+/// One shard's state.
 #[derive(Debug)]
-pub(crate) struct Group {
+pub(crate) struct Shard {
     pub(crate) layers: ArcSwap<Layers>,
     pub(crate) metadata: RwLock<BTreeMap<Bytes, Bytes>>,
 }
@@ -91,7 +92,7 @@ pub(crate) struct Shared {
     pub(crate) witness: Witness,
     pub(crate) memtable_bytes_max: usize,
     pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) groups: Vec<Group>,
+    pub(crate) shards: Vec<Shard>,
     pub(crate) transactions: Arc<TransactionTable>,
     pub(crate) files: Arc<LogFiles>,
     /// Held from the writing of durable frames until they are applied.
@@ -105,8 +106,8 @@ pub(crate) struct Shared {
     pub(crate) room: Condvar,
     pub(crate) last_timestamp: AtomicU64,
     pub(crate) oldest_snapshot: AtomicU64,
-    /// Below which timestamps the votes of each worker have their decisions.
-    pub(crate) decided_up_to: RwLock<HashMap<WorkerId, Timestamp>>,
+    /// Below which timestamps the votes of each group have their decisions.
+    pub(crate) decided_up_to: RwLock<HashMap<GroupId, Timestamp>>,
     pub(crate) hold: AtomicU64,
     pub(crate) checkpoint_position: AtomicU64,
     pub(crate) active_bytes: AtomicUsize,
@@ -123,15 +124,15 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// The group of that id.
-    fn group(&self, id: GroupId) -> Result<&Group, StorageError> {
-        self.groups
+    /// The shard of that id.
+    fn shard(&self, id: ShardId) -> Result<&Shard, StorageError> {
+        self.shards
             .get(id.0 as usize)
-            .ok_or(StorageError::NoSuchGroup { group: id, groups: u32::try_from(self.groups.len()).unwrap_or(u32::MAX) })
+            .ok_or(StorageError::NoSuchShard { shard: id, shards: u32::try_from(self.shards.len()).unwrap_or(u32::MAX) })
     }
 
-    /// Applies a record of the frame that ends at `end` to memory. `has` says that the group's base has it already.
-    pub(crate) fn apply(&self, group: &Group, record: &Record, end: LogPosition, has: bool) {
+    /// Applies a record of the frame that ends at `end` to memory. `has` says that the shard's base has it already.
+    pub(crate) fn apply(&self, shard: &Shard, record: &Record, end: LogPosition, has: bool) {
         self.transactions.apply(record, end);
         let newest = match record {
             Record::Write { at, .. } => at.0,
@@ -139,18 +140,18 @@ impl Shared {
             | Record::Prepare { transaction, at, .. }
             | Record::Undo { transaction, at, .. } => at.0.max(transaction.0),
             Record::Decide { transaction, outcome } => outcome.map_or(0, |at| at.0).max(transaction.0),
-            Record::Metadata { .. } | Record::DropRange { .. } => 0,
+            Record::Metadata { .. } | Record::DropRange { .. } | Record::Opaque(_) => 0,
         };
         self.last_timestamp.fetch_max(newest, Ordering::AcqRel);
         if has {
             return;
         }
-        let layers = group.layers.load();
+        let layers = shard.layers.load();
         let grown = match record {
             Record::Write { at, changes } => layers.active.write(*at, None, changes),
             Record::Provisional { transaction, at, changes } => layers.active.write(*at, Some(*transaction), changes),
             Record::Metadata { key, value } => {
-                let mut metadata = group.metadata.write();
+                let mut metadata = shard.metadata.write();
                 match value {
                     Some(value) => metadata.insert(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)),
                     None => metadata.remove(key),
@@ -161,32 +162,32 @@ impl Shared {
                 let hi = hi.as_ref().map(|hi| Bytes::copy_from_slice(hi));
                 layers.active.drop_range(Dropped { relation: *relation, lo: Bytes::copy_from_slice(lo), hi })
             }
-            Record::Prepare { .. } | Record::Decide { .. } | Record::Undo { .. } => 0,
+            Record::Prepare { .. } | Record::Decide { .. } | Record::Undo { .. } | Record::Opaque(_) => 0,
         };
         self.active_bytes.fetch_add(grown, Ordering::AcqRel);
     }
 }
 
-/// A worker's disk. See the crate's description.
+/// A group's disk. See the crate's description.
 #[derive(Debug)]
 pub struct Engine {
     pub(crate) shared: Arc<Shared>,
     pub(crate) thread: Mutex<Option<JoinHandle<()>>>,
-    pub(crate) recovered: Vec<RecoveredTransaction>,
+    segment_bytes: u64,
 }
 
 impl Engine {
     /// Opens or makes a data directory, and recovers what the log has.
     pub fn open(options: EngineOptions) -> Result<Arc<Self>, StorageError> {
-        let (shared, recovered) = recovery::open(options)?;
-        let shared = Arc::new(shared);
+        let segment_bytes = options.segment_bytes;
+        let shared = Arc::new(recovery::open(options)?);
         let start = |shared: Arc<Shared>| {
             let path = shared.directory.clone();
             let thread = std::thread::Builder::new().name("checkpoint".to_owned()).spawn(move || shared.run());
             thread.map_err(StorageError::io("start the checkpoint thread of", &path))
         };
         let thread = if shared.has_thread { Some(start(Arc::clone(&shared))?) } else { None };
-        let engine = Arc::new(Self { shared, thread: Mutex::new(thread), recovered });
+        let engine = Arc::new(Self { shared, thread: Mutex::new(thread), segment_bytes });
         engine.shared.request_work(true);
         Ok(engine)
     }
@@ -249,10 +250,10 @@ impl Engine {
         self.shared.wait_for_room(demand, bytes).map(|()| demand)
     }
 
-    /// What frames ask of the disk, and a bound of their size. Their groups must exist.
+    /// What frames ask of the disk, and a bound of their size. Their shards must exist.
     fn weigh(&self, frames: &[Frame]) -> Result<(Demand, usize), StorageError> {
-        for (group, _) in frames.iter().flatten() {
-            self.shared.group(*group)?;
+        for (shard, _) in frames.iter().flatten() {
+            self.shared.shard(*shard)?;
         }
         Ok((Demand::of(frames), frames.iter().map(codec::body_bound).sum()))
     }
@@ -265,18 +266,18 @@ impl Engine {
     fn apply(&self, writer: MutexGuard<'_, LogWriter>, frames: &[Frame], ends: &[LogPosition]) -> Result<LogPosition, StorageError> {
         let shared = &*self.shared;
         for (frame, end) in frames.iter().zip(ends) {
-            for (group, record) in frame {
-                shared.apply(shared.group(*group)?, record, *end, false);
+            for (shard, record) in frame {
+                shared.apply(shared.shard(*shard)?, record, *end, false);
             }
         }
         shared.appends.fetch_add(frames.len() as u64, Ordering::Relaxed);
         Ok(ends.last().copied().unwrap_or_else(|| writer.end()))
     }
 
-    /// A group's state for readers. A group that does not exist is empty.
-    pub fn view(&self, group: GroupId) -> View {
-        let layers = match self.shared.groups.get(group.0 as usize) {
-            Some(group) => group.layers.load_full(),
+    /// A shard's state for readers. A shard that does not exist is empty.
+    pub fn view(&self, shard: ShardId) -> View {
+        let layers = match self.shared.shards.get(shard.0 as usize) {
+            Some(shard) => shard.layers.load_full(),
             None => Arc::new(Layers::empty(0)),
         };
         View { layers, transactions: Arc::clone(&self.shared.transactions) }
@@ -287,9 +288,9 @@ impl Engine {
         self.shared.files.read(from, max_bytes)
     }
 
-    /// The durable end of the log.
+    /// The end of what [`Self::read_log`] returns.
     pub fn log_end(&self) -> LogPosition {
-        self.shared.files.end()
+        self.shared.files.readable_end()
     }
 
     /// Keeps the frames at and after `from` for readers of the log. Everything that was there at opening is kept until this is called.
@@ -298,14 +299,27 @@ impl Engine {
         self.shared.wake(|control| control.trim = true);
     }
 
+    /// What [`Self::hold_log`] said last.
+    pub fn log_held(&self) -> LogPosition {
+        LogPosition(self.shared.hold.load(Ordering::Acquire))
+    }
+
     /// The oldest frame still there.
     pub fn log_start(&self) -> LogPosition {
         self.shared.files.start()
     }
 
     /// What [`Record::Metadata`] wrote last.
-    pub fn metadata(&self, group: GroupId, key: &[u8]) -> Option<Bytes> {
-        self.shared.groups.get(group.0 as usize)?.metadata.read().get(key).cloned()
+    pub fn metadata(&self, shard: ShardId, key: &[u8]) -> Option<Bytes> {
+        self.shared.shards.get(shard.0 as usize)?.metadata.read().get(key).cloned()
+    }
+
+    /// All metadata of a shard whose keys begin with `prefix`, in the order of the keys.
+    pub fn metadata_with_prefix(&self, shard: ShardId, prefix: &[u8]) -> Vec<(Bytes, Bytes)> {
+        let Some(shard) = self.shared.shards.get(shard.0 as usize) else { return Vec::new() };
+        let metadata = shard.metadata.read();
+        let from = metadata.range(Bytes::copy_from_slice(prefix)..);
+        from.take_while(|(key, _)| key.starts_with(prefix)).map(|(key, value)| (key.clone(), value.clone())).collect()
     }
 
     /// What the log says about a transaction.
@@ -319,9 +333,19 @@ impl Engine {
         self.shared.transactions.assume_decided(id, outcome);
     }
 
-    /// The transactions that were undecided when the engine was opened, by id.
-    pub fn recovered(&self) -> Vec<RecoveredTransaction> {
-        self.recovered.clone()
+    /// The undecided transactions, by id. Nothing may be appended meanwhile.
+    pub fn recovered(&self) -> Result<Vec<RecoveredTransaction>, StorageError> {
+        recovery::recovered(&self.shared)
+    }
+
+    /// How many shards there are.
+    pub fn shards(&self) -> u32 {
+        u32::try_from(self.shared.shards.len()).unwrap_or(u32::MAX)
+    }
+
+    /// The size of a log segment.
+    pub fn segment_bytes(&self) -> u64 {
+        self.segment_bytes
     }
 
     /// The highest timestamp in any record ever.
@@ -334,9 +358,14 @@ impl Engine {
         self.shared.oldest_snapshot.fetch_max(at.0, Ordering::AcqRel);
     }
 
-    /// Below which timestamps all votes of each worker have their decisions there: what is committed below them need not be remembered for them.
-    pub fn set_decided_up_to(&self, decided: HashMap<WorkerId, Timestamp>) {
+    /// Below which timestamps all votes of each group have their decisions there: what is committed below them need not be remembered for them.
+    pub fn set_decided_up_to(&self, decided: HashMap<GroupId, Timestamp>) {
         *self.shared.decided_up_to.write() = decided;
+    }
+
+    /// What [`Self::set_decided_up_to`] said last.
+    pub fn decided_up_to(&self) -> HashMap<GroupId, Timestamp> {
+        self.shared.decided_up_to.read().clone()
     }
 
     /// What [`Self::set_oldest_snapshot`] said last.
@@ -369,7 +398,8 @@ impl Engine {
         self.shared.run_checkpoint()
     }
 
-    fn stop(&self) {
+    /// Ends without a checkpoint: nothing can be appended any more. Readers go on.
+    pub fn stop(&self) {
         {
             let _writer = self.shared.append.lock();
             self.shared.shut.store(true, Ordering::Release);
@@ -400,9 +430,9 @@ impl Engine {
 
 impl Shared {
     fn base_bytes(&self) -> u64 {
-        (0..self.groups.len())
+        (0..self.shards.len())
             .filter_map(|number| u32::try_from(number).ok())
-            .map(|number| self.bases.path(GroupId(number)))
+            .map(|number| self.bases.path(ShardId(number)))
             .filter_map(|path| self.disk.open(&path).and_then(|file| file.len()).ok())
             .sum()
     }

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use common::error::SqlError;
-use common::ids::{GroupId, LogPosition};
+use common::ids::{LogPosition, ShardId};
 use common::sqlstate::SqlState;
 use rustix::io::Errno;
 
@@ -23,9 +23,9 @@ pub enum StorageError {
     /// The directory was written by a version that this one cannot read.
     #[error("file FORMAT of data directory \"{}\" says \"{found}\", this version reads \"{expected}\"", path.display())]
     Format { path: PathBuf, found: String, expected: String },
-    /// The directory holds more groups than the engine was opened with.
-    #[error("data directory \"{}\" holds group {found}, but only {groups} groups are configured", path.display())]
-    TooFewGroups { path: PathBuf, found: GroupId, groups: u32 },
+    /// The directory holds more shards than the engine was opened with.
+    #[error("data directory \"{}\" holds shard {found}, but only {shards} shards are configured", path.display())]
+    TooFewShards { path: PathBuf, found: ShardId, shards: u32 },
     /// A file's content is not what was written.
     #[error("\"{}\" is corrupt at byte {offset}: {what}", path.display())]
     Corrupt { path: PathBuf, offset: u64, what: String },
@@ -56,9 +56,9 @@ pub enum StorageError {
     /// The engine was shut down.
     #[error("the storage engine is shut down")]
     ShutDown,
-    /// The group is not one of the engine's.
-    #[error("group {group} does not exist: there are {groups}")]
-    NoSuchGroup { group: GroupId, groups: u32 },
+    /// The shard is not one of the engine's.
+    #[error("shard {shard} does not exist: there are {shards}")]
+    NoSuchShard { shard: ShardId, shards: u32 },
     /// A frame is larger than the log takes.
     #[error("a log frame of {bytes} bytes exceeds the limit of {limit}")]
     FrameTooLarge { bytes: usize, limit: usize },
@@ -143,7 +143,7 @@ impl SqlError for StorageError {
             Self::Poisoned { .. } => SqlState::IO_ERROR,
             Self::CheckpointFailing { sqlstate, .. } => *sqlstate,
             Self::InUse { .. } => SqlState::OBJECT_IN_USE,
-            Self::NotOurs { .. } | Self::Format { .. } | Self::TooFewGroups { .. } => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            Self::NotOurs { .. } | Self::Format { .. } | Self::TooFewShards { .. } => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             Self::Corrupt { .. } | Self::Missing { .. } | Self::Outdated { .. } | Self::Foreign { .. } => SqlState::DATA_CORRUPTED,
             Self::Base { source, .. } => match source.as_ref() {
                 redb::Error::ValueTooLarge(_) => SqlState::PROGRAM_LIMIT_EXCEEDED,
@@ -152,7 +152,7 @@ impl SqlError for StorageError {
             },
             Self::ShutDown => SqlState::ADMIN_SHUTDOWN,
             Self::FrameTooLarge { .. } => SqlState::PROGRAM_LIMIT_EXCEEDED,
-            Self::NoSuchGroup { .. } | Self::LogRemoved { .. } | Self::NoSuchPosition { .. } => SqlState::INTERNAL_ERROR,
+            Self::NoSuchShard { .. } | Self::LogRemoved { .. } | Self::NoSuchPosition { .. } => SqlState::INTERNAL_ERROR,
         }
     }
 

@@ -1,11 +1,14 @@
-//! One worker's disk: the log, the MVCC memtables, the redb base, checkpoints and recovery.
+//! One group's disk: the log, the MVCC memtables, the redb base, checkpoints and recovery.
 //!
 //! # The idea
 //!
-//! The log is the truth. A worker's state changes only by [`Engine::append`]: frames go to the log, one `fdatasync` makes all of them durable, and
-//! then they are applied, in order, to their groups' memtables. A frame is atomic, even if it has records of several groups.
-//! A checkpoint folds a frozen memtable into the group's redb file in
+//! The log is the truth. A group's state changes only by [`Engine::append`]: frames go to the log, one `fdatasync` makes all of them durable, and
+//! then they are applied, in order, to their shards' memtables. A frame is atomic, even if it has records of several shards.
+//! A checkpoint folds a frozen memtable into the shard's redb file in
 //! large sorted transactions, with the applied log position in the same transaction, and then old segments go. A read merges memtables over base.
+//!
+//! The engine of a replica is written by [`Engine::append_committed`] alone. All replicas of a group append the same frames, so a log position means
+//! the same in each of them.
 //!
 //! # Keys and versions
 //!
@@ -43,6 +46,7 @@
 //! | `base`, `fold` | the redb files, and the flush of a memtable into them |
 //! | [`columns`], `column_cache` | rows as Arrow columns, and the bounded cache of them; only rows are stored on disk |
 //! | `directory`, `checkpoint_file`, `witness` | the directory's identity and the files `FORMAT`, `CHECKPOINT` and `SYNCED` |
+//! | `snapshot` | a consistent copy of a running engine as a stream of chunks, and a new directory from one |
 //! | `check`, `migration` | offline verification; upgrade from an older format |
 //! | [`disk`], `space` | file access, with fault injection for tests; accounting of free space |
 //!
@@ -68,14 +72,17 @@ mod key_filter;
 mod log;
 mod memtable;
 mod migration;
+mod snapshot;
 mod space;
 mod transactions;
 mod version;
 mod witness;
 
 pub use check::check;
+pub use codec::{body_bound, decode_body, encode_body};
 pub use columns::{RowColumn, RowColumns, RowLayout};
 pub use engine::{Engine, EngineOptions, EngineStats, RecoveredTransaction};
 pub use error::StorageError;
 pub use record::{Change, Frame, Record, TransactionState};
+pub use snapshot::{Export, Import};
 pub use view::{ColumnVisitor, Gap, Piece, Progress, ReadOutcome, ScanEnd, ScanRange, View, Visitor};

@@ -45,6 +45,8 @@ pub(crate) struct LogFiles {
     seal: Seal,
     segments: RwLock<BTreeMap<u64, Arc<Segment>>>,
     durable: AtomicU64,
+    /// The end of the frames that are durable in a Raft log, whether or not they are here.
+    committed: AtomicU64,
 }
 
 /// Where the frames of the log end.
@@ -64,7 +66,7 @@ pub(crate) struct Segment {
     pub(crate) seal: Seal,
 }
 
-fn segment_name(first: u64) -> String {
+pub(crate) fn segment_name(first: u64) -> String {
     format!("{first:016x}.seg")
 }
 
@@ -95,7 +97,14 @@ impl LogFiles {
             let file = disk.open(&path).map_err(StorageError::required("open", &path))?;
             segments.insert(first, Arc::new(Segment { path, first, file, seal }));
         }
-        Ok(Self { disk, directory: directory.to_path_buf(), seal, segments: RwLock::new(segments), durable: AtomicU64::new(0) })
+        Ok(Self {
+            disk,
+            directory: directory.to_path_buf(),
+            seal,
+            segments: RwLock::new(segments),
+            durable: AtomicU64::new(0),
+            committed: AtomicU64::new(0),
+        })
     }
 
     /// Removes what an interrupted creation or removal of segments has left.
@@ -111,6 +120,16 @@ impl LogFiles {
     /// The durable end.
     pub(crate) fn end(&self) -> LogPosition {
         LogPosition(self.durable.load(Ordering::Acquire))
+    }
+
+    /// The end of the frames that no crash takes back.
+    pub(crate) fn readable_end(&self) -> LogPosition {
+        self.end().max(LogPosition(self.committed.load(Ordering::Acquire)))
+    }
+
+    /// Notes that the frames before `end` are durable elsewhere.
+    pub(crate) fn set_committed(&self, end: LogPosition) {
+        self.committed.fetch_max(end.0, Ordering::AcqRel);
     }
 
     /// The first frame's position.
@@ -148,7 +167,7 @@ impl LogFiles {
 
     /// Durable frames from `from` on, each with the position after it: at least one if there is any, then up to `max_bytes`.
     pub(crate) fn read(&self, from: LogPosition, max_bytes: usize) -> Result<Vec<(LogPosition, Frame)>, StorageError> {
-        let durable = self.end().0;
+        let durable = self.readable_end().0;
         if from.0 > durable {
             return Err(StorageError::NoSuchPosition { from });
         }

@@ -1,4 +1,4 @@
-//! What a group was told since its last checkpoint: versions in memory, sorted.
+//! What a shard was told since its last checkpoint: versions in memory, sorted.
 //!
 //! One writer (who holds the engine's append mutex) and any number of readers without locks. The bytes of rows that were written together are one
 //! allocation: for each its key, then its content. Relation, timestamp and key length stand beside them; see [`crate::version`] for the order.
@@ -131,7 +131,7 @@ impl Dropped {
     }
 }
 
-/// The changes of one group since its last checkpoint.
+/// The changes of one shard since its last checkpoint.
 #[derive(Debug)]
 pub(crate) struct Memtable {
     rows: SkipMap<Row, ()>,

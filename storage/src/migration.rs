@@ -66,14 +66,14 @@ fn begin(disk: &Arc<dyn Disk>, directory: &Path, log_end: LogPosition) -> Result
 fn convert(disk: &Arc<dyn Disk>, directory: &Path, identity: Identity, mut state: CheckpointState) -> Result<(), StorageError> {
     let bases = BaseFiles::offline(Arc::clone(disk), directory, identity.id);
     bases.remove_leftovers()?;
-    for group in bases.list()? {
-        let base = if bases.is_format_1(group)? {
-            let old = bases.inspect(group, None)?;
-            bases.write(group, None, |new| new.copy_from(&old, &[], &AtomicBool::new(false)))?
+    for shard in bases.list()? {
+        let base = if bases.is_format_1(shard)? {
+            let old = bases.inspect(shard, None)?;
+            bases.write(shard, None, |new| new.copy_from(&old, &[], &AtomicBool::new(false)))?
         } else {
-            bases.open(group, 0)?
+            bases.open(shard, 0)?
         };
-        state.bases.insert(group, base.sequence()?);
+        state.bases.insert(shard, base.sequence()?);
     }
     bases.sync()?;
     let log_directory = directory.join(directory::LOG);

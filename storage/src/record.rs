@@ -1,7 +1,7 @@
 //! What the log says: records, grouped into frames that happen entirely or not at all.
 
 use bytes::Bytes;
-use common::ids::{GroupId, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{GroupId, RelationId, ShardId, Timestamp, TransactionId};
 
 /// One row written: a new value, or its deletion.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -15,10 +15,10 @@ pub struct Change {
     pub before: Option<Bytes>,
 }
 
-/// What happens together, in any number of groups.
-pub type Frame = Vec<(GroupId, Record)>;
+/// What happens together, in any number of shards.
+pub type Frame = Vec<(ShardId, Record)>;
 
-/// A change of a group's state.
+/// A change of a shard's state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Record {
     /// Rows that are committed at `at` with this record.
@@ -26,16 +26,18 @@ pub enum Record {
     /// Rows of a transaction that has not committed: tagged versions. Opens the transaction.
     Provisional { transaction: TransactionId, at: Timestamp, changes: Vec<Change> },
     /// The vote: the transaction commits here if everybody votes so. A decision that came before stands.
-    Prepare { transaction: TransactionId, at: Timestamp, participants: Vec<WorkerId> },
+    Prepare { transaction: TransactionId, at: Timestamp, participants: Vec<GroupId> },
     /// The end of a transaction: its commit timestamp, or `None` for abort. For an id that was never seen it forbids the vote.
     /// The first decision stands.
     Decide { transaction: TransactionId, outcome: Option<Timestamp> },
     /// What an open transaction has written above `after` and below `at` was never written: its ROLLBACK TO.
     Undo { transaction: TransactionId, after: Timestamp, at: Timestamp },
-    /// A value of the group that is not versioned; `None` removes it.
+    /// A value of the shard that is not versioned; `None` removes it.
     Metadata { key: Bytes, value: Option<Bytes> },
     /// All versions of all keys in `lo..hi` (to the relation's end without `hi`) that the log has so far vanish, for every snapshot.
     DropRange { relation: RelationId, lo: Bytes, hi: Option<Bytes> },
+    /// Bytes for those who read the log; they change no state.
+    Opaque(Bytes),
 }
 
 /// What the log says about a transaction.
@@ -46,7 +48,7 @@ pub enum TransactionState {
     /// It has written and has not voted.
     Open,
     /// It has voted at `at`.
-    Prepared { at: Timestamp, participants: Vec<WorkerId> },
+    Prepared { at: Timestamp, participants: Vec<GroupId> },
     /// It is committed at that timestamp.
     Committed(Timestamp),
     /// It is aborted.

@@ -9,7 +9,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use common::ids::{LogPosition, Timestamp, TransactionId, WorkerId};
+use common::ids::{GroupId, LogPosition, Timestamp, TransactionId};
 use parking_lot::RwLock;
 
 use crate::record::{Record, TransactionState};
@@ -78,18 +78,18 @@ impl Entry {
         Self { state, undone: Undone::default() }
     }
 
-    /// Who voted with this worker.
-    fn participants(&self) -> Arc<[WorkerId]> {
+    /// Who voted with this group.
+    fn participants(&self) -> Arc<[GroupId]> {
         match &self.state {
             State::Prepared { participants, .. } | State::Committed { participants, .. } => Arc::clone(participants),
             State::Open | State::Aborted { .. } => Arc::default(),
         }
     }
 
-    /// Whether a worker may still ask what became of it: one that has voted below its commit timestamp, and has no decision for all of that.
-    pub(crate) fn may_be_asked(&self, decided_up_to: &HashMap<WorkerId, Timestamp>) -> bool {
+    /// Whether a group may still ask what became of it: one that has voted below its commit timestamp, and has no decision for all of that.
+    pub(crate) fn may_be_asked(&self, decided_up_to: &HashMap<GroupId, Timestamp>) -> bool {
         let State::Committed { at, participants, .. } = &self.state else { return false };
-        !participants.iter().all(|worker| decided_up_to.get(worker).is_some_and(|up_to| at < up_to))
+        !participants.iter().all(|group| decided_up_to.get(group).is_some_and(|up_to| at < up_to))
     }
 
     /// Where the decision stands.
@@ -104,13 +104,13 @@ pub(crate) enum State {
     Open,
     Prepared {
         at: Timestamp,
-        participants: Arc<[WorkerId]>,
+        participants: Arc<[GroupId]>,
     },
     /// `decided` is the end of the frame with the decision. The participants may ask for it.
     Committed {
         at: Timestamp,
         decided: LogPosition,
-        participants: Arc<[WorkerId]>,
+        participants: Arc<[GroupId]>,
     },
     Aborted {
         decided: LogPosition,
@@ -212,7 +212,7 @@ impl TransactionTable {
                     entry.undone.add(Span { after: *after, at: *at, noted: end });
                 }
             }
-            Record::Write { .. } | Record::Metadata { .. } | Record::DropRange { .. } => {}
+            Record::Write { .. } | Record::Metadata { .. } | Record::DropRange { .. } | Record::Opaque(_) => {}
         }
     }
 
@@ -244,12 +244,12 @@ mod tests {
     #[test]
     fn a_commit_is_remembered_until_all_who_voted_know_it() {
         let table = TransactionTable::new();
-        let (id, participants) = (TransactionId(5), vec![WorkerId(1), WorkerId(2)]);
+        let (id, participants) = (TransactionId(5), vec![GroupId(1), GroupId(2)]);
         table.apply(&Record::Prepare { transaction: id, at: Timestamp(8), participants }, LogPosition(1));
         table.apply(&Record::Decide { transaction: id, outcome: Some(Timestamp(10)) }, LogPosition(2));
         let entry = table.entry(id).unwrap();
         let may_be_asked = |told: &[(u32, u64)]| {
-            let told = told.iter().map(|(worker, up_to)| (WorkerId(*worker), Timestamp(*up_to)));
+            let told = told.iter().map(|(group, up_to)| (GroupId(*group), Timestamp(*up_to)));
             entry.may_be_asked(&told.collect())
         };
         assert!(may_be_asked(&[]), "nobody has told anything");
@@ -257,7 +257,7 @@ mod tests {
         assert!(may_be_asked(&[(1, 20), (2, 10)]), "its vote at 10 may be the one");
         assert!(!may_be_asked(&[(1, 20), (2, 11)]));
 
-        // A commit by one worker alone, and an abort, are nobody else's affair.
+        // A commit by one group alone, and an abort, are nobody else's affair.
         table.apply(&Record::Decide { transaction: TransactionId(6), outcome: Some(Timestamp(10)) }, LogPosition(3));
         table.apply(&Record::Decide { transaction: TransactionId(7), outcome: None }, LogPosition(4));
         for id in [6, 7] {

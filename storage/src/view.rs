@@ -1,6 +1,6 @@
-//! Reading a group: point gets here, scans in [`scan`], scans of columns in [`columns`].
+//! Reading a shard: point gets here, scans in [`scan`], scans of columns in [`columns`].
 //!
-//! A group's state is three layers: the active memtable, the one that a checkpoint is folding (if any), and the base. A reader finds a key's
+//! A shard's state is three layers: the active memtable, the one that a checkpoint is folding (if any), and the base. A reader finds a key's
 //! versions in all of them. Nearly always a newer layer's version is newer; when an older layer may have a newer one (rows copied with their old
 //! timestamps), the newest timestamps of the layers tell, and it is asked too.
 
@@ -73,7 +73,7 @@ pub enum ScanEnd {
     Undecided(TransactionId),
 }
 
-/// The layers of a group's state, newest first.
+/// The layers of a shard's state, newest first.
 #[derive(Debug)]
 pub(crate) struct Layers {
     pub(crate) active: Arc<Memtable>,
@@ -87,7 +87,7 @@ impl Layers {
     }
 }
 
-/// A group's state for readers. It has everything that was applied before it was taken, and may show later changes; the
+/// A shard's state for readers. It has everything that was applied before it was taken, and may show later changes; the
 /// snapshot's timestamp is what makes reads consistent. Long-lived views keep memory and disk space from being reused.
 #[derive(Clone, Debug)]
 pub struct View {

@@ -1,9 +1,9 @@
 //! The worker's background tasks. All of them end when the stop token is cancelled.
 //!
-//! [`start`] lists them all. [`heartbeat`] has the periodic exchanges with the catalog, and [`storage_cleanup`] removes the rows of dropped relations.
+//! [`start`] lists them all. [`horizon`] has the periodic exchanges with the catalog, and [`storage_cleanup`] removes the rows of dropped relations.
 //! The other tasks are in the folders that they serve.
 
-mod heartbeat;
+mod horizon;
 mod storage_cleanup;
 
 use std::future::Future;
@@ -14,27 +14,30 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::core::Core;
-use crate::identity::Registered;
 use crate::index::feed_source;
 use crate::locks::deadlocks;
 
 /// Between looks at transactions that are silent, and at decisions that the log has refused.
 const TEND: Duration = Duration::from_secs(1);
+/// Between looks at the transactions that keep others waiting.
+const BLOCKERS: Duration = Duration::from_millis(100);
 
 /// Starts them.
-pub(crate) fn start(core: &Arc<Core>, registered: Registered, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
+pub(crate) fn start(core: &Arc<Core>, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
     // Before anything else can let go of log or versions that a feed still needs.
     feed_source::load(core);
-    vec![
-        spawn("heartbeat", heartbeat::beat(Arc::clone(core), registered, stop.clone())),
-        spawn("catalog_position", heartbeat::note_catalog(Arc::clone(core), registered, stop.clone())),
-        spawn("oldest_snapshot", heartbeat::exchange_snapshots(Arc::clone(core), stop.clone())),
+    let mut tasks = vec![
+        spawn("oldest_snapshot", horizon::exchange_snapshots(Arc::clone(core), stop.clone())),
         spawn("deadlocks", deadlocks::watch(Arc::clone(core), stop.clone())),
         spawn("transactions", tend_transactions(Arc::clone(core), stop.clone())),
         spawn("deferred_decisions", write_deferred(Arc::clone(core), stop.clone())),
         spawn("index_feeds", feed_source::supervise(Arc::clone(core), stop.clone())),
         spawn("storage_cleanup", storage_cleanup::run(Arc::clone(core), stop.clone())),
-    ]
+    ];
+    if core.pipeline.is_replicated() {
+        tasks.push(spawn("unclaimed", release_unclaimed(Arc::clone(core), stop.clone())));
+    }
+    tasks
 }
 
 fn spawn(name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
@@ -55,5 +58,11 @@ async fn tend_transactions(core: Arc<Core>, stop: CancellationToken) {
 async fn write_deferred(core: Arc<Core>, stop: CancellationToken) {
     while stop.run_until_cancelled(tokio::time::sleep(TEND)).await.is_some() {
         stop.run_until_cancelled(core.pipeline.write_deferred()).await;
+    }
+}
+
+async fn release_unclaimed(core: Arc<Core>, stop: CancellationToken) {
+    while stop.run_until_cancelled(tokio::time::sleep(BLOCKERS)).await.is_some() {
+        stop.run_until_cancelled(core.release_unclaimed()).await;
     }
 }

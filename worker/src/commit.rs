@@ -7,11 +7,14 @@
 //! Two kinds of jobs are appended by who sends them: those that come alone, because the way over other threads would take as long as the sync, and those
 //! whose answer waits for no sync (provisional writes).
 //!
+//! In a [`replicated`] group all jobs take the queue, and a task stands in for the thread.
+//!
 //! [`flights`] says what readers wait for, [`appender`] and [`doubts`] what happens when the log fails. The pipeline outlives any failure.
 
 mod appender;
 mod doubts;
 mod flights;
+pub(crate) mod replicated;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,6 +31,7 @@ use tokio_util::sync::CancellationToken;
 use self::appender::Appender;
 use self::doubts::Doubt;
 use self::flights::{Flight, Flights};
+use self::replicated::ReplicatedLog;
 use crate::error::WorkerError;
 use crate::locks::Held;
 use crate::locks::writers::Writing;
@@ -156,6 +160,7 @@ impl Drop for Waits<'_> {
 /// The way to the log.
 pub(crate) struct Pipeline {
     engine: Arc<Engine>,
+    log: Option<Arc<dyn ReplicatedLog>>,
     catalog: Arc<dyn CatalogApi>,
     queue: mpsc::Sender<Job>,
     stop: CancellationToken,
@@ -171,19 +176,23 @@ pub(crate) struct Pipeline {
 
 impl Pipeline {
     /// Starts the task and the thread. They end when the pipeline is dropped or closed.
-    pub(crate) fn start(engine: Arc<Engine>, catalog: Arc<dyn CatalogApi>) -> Result<Self, WorkerError> {
+    pub(crate) fn start(
+        engine: Arc<Engine>,
+        log: Option<Arc<dyn ReplicatedLog>>,
+        catalog: Arc<dyn CatalogApi>,
+    ) -> Result<Self, WorkerError> {
         let flights = Arc::new(Flights::new(engine.last_timestamp()));
         let (queue, jobs) = mpsc::channel(QUEUE_MAX);
         let (batches, stamped) = mpsc::channel(BATCHES_MAX);
         let (ended, stopped) = watch::channel(false);
         let stop = CancellationToken::new();
         let appender = Arc::new(Appender::new(Arc::clone(&engine), Arc::clone(&flights)));
-        let writer = Arc::clone(&appender);
+        let (writer, writer_log) = (Arc::clone(&appender), log.clone());
         let append = async move {
-            writer.run(stamped).await;
+            writer.run(writer_log, stamped).await;
             ended.send_replace(true);
         };
-        if simulation::is_active() {
+        if simulation::is_active() || log.is_some() {
             common::tasks::spawn("commit", append);
         } else {
             std::thread::Builder::new()
@@ -194,19 +203,19 @@ impl Pipeline {
         let stamper = Arc::new(Stamper { catalog: Arc::clone(&catalog), flights: Arc::clone(&flights) });
         common::tasks::spawn("commit_batches", form_batches(Arc::clone(&stamper), jobs, batches, stop.clone()));
         let decided = AtomicU64::new(0);
-        Ok(Self { engine, catalog, queue, stop, stopped, flights, decided, stamper, appender, waiting: AtomicUsize::new(0) })
+        Ok(Self { engine, log, catalog, queue, stop, stopped, flights, decided, stamper, appender, waiting: AtomicUsize::new(0) })
     }
 
     /// Sends a job and waits for its end. A caller that stops waiting does not stop it, unless it has no timestamp yet.
     pub(crate) async fn submit(&self, mut job: Job) -> Result<Timestamp, Report> {
-        if !job.durable {
+        if !job.durable && self.log.is_none() {
             return self.append_buffered(job).await;
         }
         let (answer, answered) = oneshot::channel();
         job.answer = Some(answer);
         let is_alone = self.waiting.fetch_add(1, Ordering::AcqRel) == 0;
         let _waits = Waits(&self.waiting);
-        if is_alone && common::tasks::may_block_here() {
+        if is_alone && self.log.is_none() && common::tasks::may_block_here() {
             // There is nobody to share the sync with.
             if let Some(batch) = self.stamper.stamp(&mut vec![job]).await {
                 common::tasks::block_here(|| self.appender.write(vec![batch]));
@@ -240,7 +249,23 @@ impl Pipeline {
 
     /// Makes durable all that was appended or deferred before. Costs no sync when it is durable already.
     pub(crate) async fn sync(&self) -> Result<(), Report> {
-        self.blocking(Appender::sync).await
+        match self.log {
+            Some(_) => self.submit(Job::plain(Frame::new())).await.map(drop),
+            None => self.blocking(Appender::sync).await,
+        }
+    }
+
+    /// Whether the group is replicated.
+    pub(crate) fn is_replicated(&self) -> bool {
+        self.log.is_some()
+    }
+
+    /// Fails unless this replica has led the group until now. Asked after a timestamp is taken: every later leader commits above that timestamp.
+    pub(crate) async fn confirm(&self) -> Result<(), WorkerError> {
+        match &self.log {
+            Some(log) => log.confirm().await,
+            None => Ok(()),
+        }
     }
 
     /// Takes a decision that is not in the log, to write it before any later commit.
@@ -388,7 +413,8 @@ fn fill_in(frame: &mut Frame, stamp: Timestamp) {
             | Record::Prepare { .. }
             | Record::Decide { .. }
             | Record::Metadata { .. }
-            | Record::DropRange { .. } => {}
+            | Record::DropRange { .. }
+            | Record::Opaque(_) => {}
         }
     }
 }

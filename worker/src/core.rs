@@ -7,7 +7,7 @@ use catalog::client::CatalogCache;
 use catalog::objects::{IndexScope, PartitionMap};
 use catalog::state::CatalogState;
 use common::clock::Clock;
-use common::ids::{CatalogVersion, GroupId, PartitionId, RelationId, Timestamp, WorkerId};
+use common::ids::{CatalogVersion, GroupId, PartitionId, RelationId, ShardId, Timestamp};
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::{CoordinatorDirectory, WorkerDirectory};
 use rpc::worker_api::{PartitionRef, ReadAt, ReadContext};
@@ -29,9 +29,9 @@ const CATALOG_WAIT: Duration = Duration::from_secs(5);
 
 /// One worker's parts.
 pub(crate) struct Core {
-    pub(crate) id: WorkerId,
-    /// How many groups there are.
-    pub(crate) groups: u32,
+    pub(crate) id: GroupId,
+    /// How many shards there are.
+    pub(crate) shards: u32,
     pub(crate) engine: Arc<Engine>,
     pub(crate) catalog: Arc<dyn CatalogApi>,
     pub(crate) cache: Arc<CatalogCache>,
@@ -86,6 +86,7 @@ impl Core {
         };
         self.refuse_old(at)?;
         self.pipeline.settle(at).await;
+        self.pipeline.confirm().await?;
         self.refuse_in_doubt(relation, at)?;
         Ok(at)
     }
@@ -123,7 +124,7 @@ impl Core {
         let owned = map
             .partitions
             .iter()
-            .any(|p| p.id == partition.id && p.epoch == partition.epoch && p.group == partition.group && p.worker == self.id);
+            .any(|p| p.id == partition.id && p.epoch == partition.epoch && p.shard == partition.shard && p.group == self.id);
         if owned { Ok(()) } else { Err(WorkerError::StaleMap) }
     }
 
@@ -149,8 +150,8 @@ impl Core {
     pub(crate) fn owned(&self, state: &CatalogState, relation: RelationId) -> Vec<OwnedPartition> {
         let (Some(map), Some(bounds)) = (state.partition_map(relation), state.bounds(relation)) else { return Vec::new() };
         let all = map.partitions.iter().enumerate();
-        all.filter(|(_, p)| p.worker == self.id)
-            .map(|(at, p)| OwnedPartition { id: p.id, group: p.group, range: bounds.range(at) })
+        all.filter(|(_, p)| p.group == self.id)
+            .map(|(at, p)| OwnedPartition { id: p.id, shard: p.shard, range: bounds.range(at) })
             .collect()
     }
 }
@@ -159,7 +160,7 @@ impl Core {
 #[derive(Clone, Debug)]
 pub(crate) struct OwnedPartition {
     pub(crate) id: PartitionId,
-    pub(crate) group: GroupId,
+    pub(crate) shard: ShardId,
     pub(crate) range: partition::range::KeyRange,
 }
 

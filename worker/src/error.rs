@@ -2,7 +2,7 @@
 
 use catalog::state::CatalogState;
 use common::error::{Report, SqlError};
-use common::ids::{Oid, TransactionId, WorkerId};
+use common::ids::{GroupId, Oid, TransactionId};
 use common::row::RowError;
 use common::sqlstate::SqlState;
 use partition::error::KeyError;
@@ -52,14 +52,17 @@ pub enum WorkerError {
     #[error("the outcome of a commit is unknown because the log could not be synced")]
     InDoubt,
     /// The owner of an asynchronous index's entries does not answer, and too much log waits for it.
-    #[error("worker {0} does not take the changes of an asynchronous index")]
-    FeedStalled(WorkerId),
+    #[error("group {0} does not take the changes of an asynchronous index")]
+    FeedStalled(GroupId),
     /// An index that the catalog does not have (any more).
     #[error("index {0} does not exist")]
     UnknownIndex(Oid),
     /// Older writers did not end in time.
     #[error("transactions that began before the index did not end in time")]
     OldWriters,
+    /// This replica does not lead its group any more; what it was writing may or may not be committed.
+    #[error("the leader of group {0} was lost")]
+    Deposed(GroupId),
     /// The worker is shutting down.
     #[error("the worker is shutting down")]
     ShutDown,
@@ -86,7 +89,7 @@ impl SqlError for WorkerError {
             Self::WaitCanceled => SqlState::QUERY_CANCELED,
             Self::TransactionEnded(_) | Self::Undone(_) => SqlState::TRANSACTION_ROLLBACK,
             Self::AlreadyPrepared(_) | Self::Background(_) => SqlState::INTERNAL_ERROR,
-            Self::Undecided(_) | Self::FeedStalled(_) => SqlState::CONNECTION_FAILURE,
+            Self::Undecided(_) | Self::FeedStalled(_) | Self::Deposed(_) => SqlState::CONNECTION_FAILURE,
             Self::InDoubt => SqlState::IO_ERROR,
             Self::Serialization => SqlState::SERIALIZATION_FAILURE,
             Self::SnapshotTooOld => SqlState::SNAPSHOT_TOO_OLD,

@@ -1,4 +1,7 @@
-//! One worker: serves the partitions that the catalog assigns to it.
+//! Serves the partitions of one group: the whole of a worker in `partita start`, and in a cluster the leader of one group.
+//!
+//! A [`Worker`] lives for one term of leadership. To everybody else a failover looks like a restart: the next leader finds the group's log as the last
+//! one left it, aborts the transactions that were open, and gives the prepared ones their locks back.
 //!
 //! | module | contents |
 //! | --- | --- |
@@ -16,13 +19,13 @@
 //! A part's state and its operations are in separate files. `core` imports the state, which knows nothing of `Core`. The operations import `core`, and
 //! most of them are `impl Core` blocks. Each folder says which of its files are which.
 //!
-//! Invariant: stored state changes only through the log. Every append but those of `identity` goes through the commit pipeline.
+//! Invariant: stored state changes only through the log. Every append but those of `identity`, which leaves a replicated group alone, goes through the commit pipeline.
 
 mod background;
 mod commit;
 mod core;
 mod error;
-mod identity;
+pub mod identity;
 mod index;
 mod locks;
 mod read;
@@ -30,5 +33,6 @@ mod sizes;
 mod txn;
 pub mod worker;
 
+pub use commit::replicated::ReplicatedLog;
 pub use error::WorkerError;
-pub use worker::Worker;
+pub use worker::{Environment, Worker};

@@ -1,4 +1,4 @@
-//! The worker: opened over a directory, registered at the catalog, called through [`WorkerApi`].
+//! The worker: it serves one group's engine, and is called through [`WorkerApi`].
 
 mod maintenance;
 
@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use catalog::client::CatalogCache;
 use common::clock::Clock;
 use common::error::{Report, SqlError};
-use common::ids::{CatalogVersion, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId};
 use query::scan::ScanSource;
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::WorkerDirectory;
@@ -23,9 +23,10 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::commit::Pipeline;
+use crate::commit::replicated::ReplicatedLog;
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
-use crate::identity::Registered;
+use crate::identity::{Description, Keepers, Registered};
 use crate::index::feed_progress::Feeds;
 use crate::index::watermarks::Marks;
 use crate::locks::LockTable;
@@ -33,6 +34,15 @@ use crate::locks::advisory_holders::Advisory;
 use crate::read::scan::StorageScan;
 use crate::sizes::Sizes;
 use crate::txn::participants::Participants;
+
+/// What a worker needs of the rest of the cluster.
+#[derive(Clone)]
+pub struct Environment {
+    pub catalog: Arc<dyn CatalogApi>,
+    pub cache: Arc<CatalogCache>,
+    pub directory: Arc<dyn WorkerDirectory>,
+    pub clock: Arc<dyn Clock>,
+}
 
 /// A worker. Dropping it without [`Worker::shut_down`] is like a crash, except that what is queued is still written.
 #[derive(Debug)]
@@ -44,28 +54,48 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// Opens the storage, registers at the catalog, takes up what was open, and starts the worker's tasks.
-    /// `address` is where its rpc server listens; empty for a worker inside the catalog's process.
-    pub async fn open(
-        engine_options: EngineOptions,
-        address: String,
-        catalog: Arc<dyn CatalogApi>,
-        cache: Arc<CatalogCache>,
-        directory: Arc<dyn WorkerDirectory>,
-        clock: Arc<dyn Clock>,
-    ) -> Result<Arc<Self>, Report> {
-        let (groups, segment_bytes) = (engine_options.groups, engine_options.segment_bytes);
-        let engine = common::tasks::blocking(move || Engine::open(engine_options))
+    /// A worker with one group that is never replicated: opens the storage, registers at the catalog, and [serves](Self::serve).
+    /// `address` is empty for a worker inside the catalog's process.
+    pub async fn open(options: EngineOptions, address: String, environment: Environment) -> Result<Arc<Self>, Report> {
+        let description = Description { address, shards: options.shards, ..Description::default() };
+        let engine = common::tasks::blocking(move || Engine::open(options))
             .await
             .map_err(|error| WorkerError::Background(error.to_string()))?
             .map_err(|error| error.report())?;
-        let registered = Registered::register(&engine, catalog.as_ref(), address, groups).await?;
-        let pipeline = Pipeline::start(Arc::clone(&engine), Arc::clone(&catalog))?;
+        let keepers = Keepers { keeper: Arc::clone(&engine), journal: None };
+        let registered = Registered::register(keepers, environment.catalog.as_ref(), description).await?;
+        let worker = Self::serve(GroupId::founded_by(registered.id()), engine, None, environment).await?;
+        worker.tasks.lock().extend(registered.start(&worker.core.catalog, &worker.core.cache, &worker.stop));
+        Ok(worker)
+    }
+
+    /// Takes up the transactions that a group's engine has as undecided, and starts the tasks. With a `log`, nothing is written but through that.
+    pub async fn serve(
+        id: GroupId,
+        engine: Arc<Engine>,
+        log: Option<Arc<dyn ReplicatedLog>>,
+        environment: Environment,
+    ) -> Result<Arc<Self>, Report> {
+        let worker = Self::new(id, engine, log, environment)?;
+        worker.core.recover_transactions().await?;
+        *worker.tasks.lock() = crate::background::start(&worker.core, &worker.stop);
+        Ok(Arc::new(worker))
+    }
+
+    /// A worker without tasks, for reads at or below a replica's closed timestamp. Its `log` takes no frames.
+    pub fn follow(id: GroupId, engine: Arc<Engine>, log: Arc<dyn ReplicatedLog>, environment: Environment) -> Result<Arc<Self>, Report> {
+        Self::new(id, engine, Some(log), environment).map(Arc::new)
+    }
+
+    fn new(id: GroupId, engine: Arc<Engine>, log: Option<Arc<dyn ReplicatedLog>>, environment: Environment) -> Result<Self, Report> {
+        let Environment { catalog, cache, directory, clock } = environment;
+        let pipeline = Pipeline::start(Arc::clone(&engine), log, Arc::clone(&catalog))?;
         let locks = LockTable::new();
         let participants = Participants::new(&locks);
         let core = Arc::new(Core {
-            id: registered.id,
-            groups,
+            id,
+            shards: engine.shards(),
+            feeds: Feeds::new(engine.segment_bytes()),
             engine,
             catalog,
             cache,
@@ -79,18 +109,30 @@ impl Worker {
             advisory: Advisory::default(),
             validator: Arc::default(),
             sizes: Sizes::default(),
-            feeds: Feeds::new(segment_bytes),
             marks: Marks::default(),
         });
-        core.recover_transactions().await?;
         let stop = CancellationToken::new();
-        let tasks = crate::background::start(&core, registered, &stop);
-        Ok(Arc::new(Self { core, tasks: parking_lot::Mutex::new(tasks), _stop_at_drop: stop.clone().drop_guard(), stop }))
+        Ok(Self { core, tasks: parking_lot::Mutex::default(), _stop_at_drop: stop.clone().drop_guard(), stop })
     }
 
-    /// The id that the catalog gave.
-    pub fn id(&self) -> WorkerId {
+    /// The group that it serves.
+    pub fn group(&self) -> GroupId {
         self.core.id
+    }
+
+    /// Whether a transaction holds anything here.
+    pub fn knows(&self, transaction: TransactionId) -> bool {
+        self.core.participants.get(transaction).is_some()
+    }
+
+    /// Whether no transaction holds anything here.
+    pub fn is_idle(&self) -> bool {
+        self.core.participants.is_empty()
+    }
+
+    /// A recent timestamp at or below which every commit of the group is in the log, with its decision.
+    pub async fn closed_timestamp(&self) -> Result<Timestamp, Report> {
+        Ok(Timestamp(self.core.decided_up_to().await?.0.saturating_sub(1)))
     }
 
     /// Who reads this worker's rows for plans in this process.
@@ -98,8 +140,8 @@ impl Worker {
         Arc::new(StorageScan::new(&self.core))
     }
 
-    /// Ends the tasks, writes what is queued, and closes the storage so that the next opening has nothing to recover.
-    pub async fn shut_down(&self) {
+    /// Ends the tasks, and writes what is queued or deferred. The engine stays open.
+    pub async fn stop(&self) {
         self.stop.cancel();
         let tasks = std::mem::take(&mut *self.tasks.lock());
         for task in tasks {
@@ -107,7 +149,13 @@ impl Worker {
                 tracing::error!(%error, "a task of the worker failed");
             }
         }
+        self.core.pipeline.write_deferred().await;
         self.core.pipeline.close().await;
+    }
+
+    /// Stops, and closes the storage so that the next opening has nothing to recover.
+    pub async fn shut_down(&self) {
+        self.stop().await;
         let engine = Arc::clone(&self.core.engine);
         match common::tasks::blocking(move || engine.shut_down()).await {
             Ok(Ok(())) => {}

@@ -1,6 +1,7 @@
-//! The workers and coordinators of the cluster.
+//! The workers, groups and coordinators of the cluster, and its settings.
 
-use common::ids::WorkerId;
+use common::ids::{GroupId, ReplicaId, WorkerId};
+use rpc::host_api::{Members, Replica};
 use serde::{Deserialize, Serialize};
 
 /// A worker as the catalog knows it.
@@ -10,7 +11,97 @@ pub struct Worker {
     /// Where its rpc server listens; changes when it comes back elsewhere.
     pub address: String,
     pub state: WorkerState,
-    pub groups: u32,
+    /// Those of the group that it has founded; 0 for a node that stores no partitions, and only runs the catalog.
+    #[serde(rename = "groups")]
+    pub shards: u32,
+    /// Its failure domain; may be empty.
+    #[serde(default)]
+    pub zone: String,
+    /// Where its coordinator serves clients; empty if it has none.
+    #[serde(default)]
+    pub sql_address: String,
+    /// It may hold a replica of the catalog.
+    #[serde(default)]
+    pub runs_catalog: bool,
+    /// It is gone for good, or leaves as soon as its replicas are rebuilt elsewhere.
+    #[serde(default)]
+    pub is_removed: bool,
+}
+
+impl Worker {
+    /// One that is up, stores partitions, and has no other role.
+    pub fn new(id: WorkerId, address: String, shards: u32) -> Self {
+        let (zone, sql_address) = Default::default();
+        Self { id, address, state: WorkerState::Up, shards, zone, sql_address, runs_catalog: false, is_removed: false }
+    }
+
+    /// Whether it may hold replicas of that group.
+    pub fn may_hold(&self, group: GroupId) -> bool {
+        let has_role = if group == GroupId::CATALOG { self.runs_catalog } else { self.shards > 0 };
+        has_role && !self.is_removed && !self.address.is_empty()
+    }
+}
+
+/// Where the copies of a group are, and where they should be. The catalog decides `wanted`; the group's leader follows, and reports `members`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Group {
+    pub id: GroupId,
+    pub shards: u32,
+    /// It runs Raft, or its founder is about to begin. Until then its only copy is written directly. It never goes back.
+    pub is_replicated: bool,
+    /// The voters that it should have, the preferred leader first.
+    pub wanted: Vec<Replica>,
+    /// Rises with each change of `wanted`.
+    pub epoch: u64,
+    /// Replicas that were wanted, until a leader that knows this epoch reports that they are no members.
+    pub retiring: Vec<Replica>,
+    pub members: Members,
+    /// The highest id that a replica was given.
+    pub last_replica: ReplicaId,
+}
+
+impl Group {
+    /// A group with one copy.
+    pub fn founded(id: GroupId, worker: WorkerId, shards: u32) -> Self {
+        let wanted = vec![Replica { id: ReplicaId::FIRST, worker }];
+        let members = Members { voters: wanted.clone(), ..Members::default() };
+        Self { id, shards, is_replicated: false, wanted, epoch: 0, retiring: Vec::new(), members, last_replica: ReplicaId::FIRST }
+    }
+
+    /// All replicas that their workers must keep.
+    pub fn replicas(&self) -> impl Iterator<Item = &Replica> {
+        self.wanted.iter().chain(&self.retiring)
+    }
+
+    /// The replica that a worker must keep, if any.
+    pub fn replica_on(&self, worker: WorkerId) -> Option<Replica> {
+        self.replicas().find(|replica| replica.worker == worker).copied()
+    }
+}
+
+/// What ALTER SYSTEM sets for the whole cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ClusterSettings {
+    /// Copies of each group and of the catalog, at most.
+    pub replicas: u32,
+    /// Leaders go to this zone where they can; empty for no preference.
+    pub preferred_zone: String,
+    /// A worker that is silent for this long is removed; 0 for never.
+    pub dead_after_ms: u64,
+}
+
+impl ClusterSettings {
+    /// The copies of a new cluster.
+    pub const REPLICAS: u32 = 3;
+    /// The most copies that can be asked for.
+    pub const REPLICAS_MAX: u32 = 9;
+}
+
+/// Those of a cluster from before replication.
+impl Default for ClusterSettings {
+    fn default() -> Self {
+        Self { replicas: 1, preferred_zone: String::new(), dead_after_ms: 300_000 }
+    }
 }
 
 /// A coordinator that is alive.

@@ -1,7 +1,7 @@
-//! How a table or global index is partitioned by key, and which worker has each partition.
+//! How a table or global index is partitioned by key, and which group has each partition.
 
 use bytes::Bytes;
-use common::ids::{Epoch, GroupId, PartitionId, RelationId, Timestamp, WorkerId};
+use common::ids::{Epoch, GroupId, PartitionId, RelationId, ShardId, Timestamp};
 use partition::key::KeySchema;
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +21,7 @@ pub enum PartitionPolicy {
     Fixed,
     /// Split and merged by size and load.
     Dynamic,
-    /// This many for each worker.
+    /// This many for each group.
     PerNode(u32),
 }
 
@@ -45,9 +45,11 @@ pub struct Partition {
     /// Encoded key; empty for the first partition.
     pub lower: Bytes,
     pub epoch: Epoch,
-    pub worker: WorkerId,
-    /// The worker's group that holds it.
+    #[serde(rename = "worker")]
     pub group: GroupId,
+    /// The group's shard that holds it.
+    #[serde(rename = "group")]
+    pub shard: ShardId,
 }
 
 /// The partition map of one relation (a table, or a global index), in key order. A local index has none: it lives in its table's.

@@ -3,19 +3,24 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use common::ids::WorkerId;
-use rpc::catalog_api::{Heartbeat, RegisterRequest, Registration};
+use common::ids::{GroupId, WorkerId};
+use rpc::catalog_api::{CatalogRole, Heartbeat, RegisterRequest, Registration};
 use rpc::identity::{CatalogPosition, RunId};
 
 use crate::error::{CatalogError, Mismatch};
-use crate::objects::{Worker, WorkerState};
-use crate::service::CatalogService;
+use crate::objects::{Group, Worker, WorkerState};
+use crate::service::{CatalogService, replicas};
 use crate::state::CatalogState;
 use crate::state::changes::Change;
 use crate::store::NodeRecord;
 
 /// A worker that is not heard of for this long is marked down.
 pub(super) const WORKER_SILENCE: Duration = Duration::from_secs(6);
+
+/// One that was heard of within this time is taken to be running: it has missed no heartbeat.
+const RUNNING_SILENCE: Duration = Duration::from_millis(2_500);
+/// Nodes that only run the catalog are numbered above this, so that workers count from 1.
+const CATALOG_NODES: u32 = 1_000_000;
 
 /// The records of the workers' directories.
 #[derive(Debug)]
@@ -36,13 +41,11 @@ impl Nodes {
     fn identify(&self, state: &CatalogState, request: &RegisterRequest) -> Result<WorkerId, Mismatch> {
         let by_directory = self.records.iter().find(|(_, record)| record.node == request.node).map(|(id, _)| *id);
         let Some(id) = request.id.or(by_directory) else {
-            let mut at_address = state.workers().filter(|worker| !worker.address.is_empty() && worker.address == request.address);
-            if let Some(known) = at_address.find(|worker| holds_partitions(state, worker.id)) {
-                return Err(Mismatch::EmptyDirectory { worker: known.id, address: known.address.clone() });
-            }
-            let last = state.workers().map(|worker| worker.id).chain(self.records.keys().copied()).max();
-            return Ok(WorkerId(last.unwrap_or_default().0 + 1));
+            let is_alike = |id: &WorkerId| (id.0 > CATALOG_NODES) == (request.shards == 0);
+            let last = state.contents().workers.values().map(|worker| worker.id).chain(self.records.keys().copied()).filter(is_alike).max();
+            return Ok(WorkerId(last.map_or(if request.shards == 0 { CATALOG_NODES } else { 0 }, |last| last.0) + 1));
         };
+        require_member(state, id)?;
         match self.records.get(&id) {
             Some(record) if record.node != request.node => {
                 Err(Mismatch::OtherDirectory { worker: id, found: request.node, known: record.node })
@@ -57,9 +60,45 @@ impl Nodes {
     }
 }
 
-/// Whether anything would be missing without the worker.
-pub fn holds_partitions(state: &CatalogState, worker: WorkerId) -> bool {
-    state.partition_maps().any(|map| map.partitions.iter().any(|partition| partition.worker == worker))
+/// Refuses a worker that was removed, once its replicas are elsewhere.
+fn require_member(state: &CatalogState, id: WorkerId) -> Result<(), Mismatch> {
+    let has_left = state.worker(id).is_some_and(|worker| worker.is_removed) && !state.holds_replicas(id);
+    if has_left { Err(Mismatch::Removed(id)) } else { Ok(()) }
+}
+
+/// The changes that remove the worker at whose address a new directory has appeared: its own is lost.
+fn replacement(state: &CatalogState, address: &str) -> Result<Vec<Change>, Mismatch> {
+    let Some(known) = state.hosts().find(|worker| !address.is_empty() && worker.address == address) else { return Ok(Vec::new()) };
+    replicas::removal(state, known.id, false).map_err(|_| Mismatch::EmptyDirectory { worker: known.id, address: address.to_owned() })?;
+    Ok(vec![lost(known)])
+}
+
+fn lost(worker: &Worker) -> Change {
+    Change::PutWorker(Worker { address: String::new(), state: WorkerState::Down, is_removed: true, ..worker.clone() })
+}
+
+/// What a registration changes.
+fn registration(state: &CatalogState, id: WorkerId, request: RegisterRequest) -> Result<Vec<Change>, Mismatch> {
+    let known = state.worker(id);
+    let mut changes = if known.is_none() { replacement(state, &request.address)? } else { Vec::new() };
+    let listed = request.lost.iter().filter_map(|id| state.worker(*id)).filter(|worker| worker.id != id && !worker.address.is_empty());
+    changes.extend(listed.map(|worker| lost(worker)));
+    for group in request.adopted.iter().filter_map(|group| state.group(*group)).filter(|group| !group.is_replicated) {
+        changes.extend(group.wanted.iter().filter_map(|replica| state.worker(replica.worker)).map(|worker| lost(worker)));
+        changes.push(Change::PutGroup(Group { is_replicated: true, ..Group::founded(group.id, id, group.shards) }));
+    }
+    if request.catalog_role == CatalogRole::Founder && state.group(GroupId::CATALOG).is_none() {
+        changes.push(Change::PutGroup(Group::founded(GroupId::CATALOG, id, 1)));
+    }
+    let worker = Worker {
+        zone: request.zone,
+        sql_address: request.sql_address,
+        runs_catalog: request.catalog_role != CatalogRole::None,
+        is_removed: known.is_some_and(|known| known.is_removed),
+        ..Worker::new(id, request.address, request.shards)
+    };
+    changes.extend(known.is_none_or(|known| **known != worker).then_some(Change::PutWorker(worker)));
+    Ok(changes)
 }
 
 impl CatalogService {
@@ -71,21 +110,20 @@ impl CatalogService {
         request.seen.map_or(Ok(()), |seen| self.require_position(seen))?;
         let mut nodes = self.nodes.lock();
         let id = nodes.identify(&self.state(), &request)?;
+        registration(&self.state(), id, request.clone())?;
         self.oracle.advance_beyond(request.last_timestamp);
         let record = NodeRecord { node: request.node, run: RunId::random(), log_end: request.log_end };
         self.store.set_nodes(&[(id, record)])?;
         nodes.records.insert(id, record);
         nodes.starting.insert(id);
         self.heard.lock().insert(id, self.clock.monotonic());
-        let version = self.change(|state| {
-            let worker = Worker { id, address: request.address, state: WorkerState::Up, groups: request.groups };
-            let is_known = state.worker(id).is_some_and(|known| **known == worker);
-            Ok(if is_known { Vec::new() } else { vec![Change::PutWorker(worker)] })
-        })?;
+        self.change(|state| Ok(registration(state, id, request)?))?;
+        let version = self.place_replicas()?;
         Ok(Registration { id, cluster, run: record.run, position: CatalogPosition { run: self.store.run(), version } })
     }
 
     pub(super) fn heard_of(&self, Heartbeat { worker: id, run, log_end }: Heartbeat) -> Result<(), CatalogError> {
+        require_member(&self.state(), id)?;
         let is_first = {
             let nodes = &mut *self.nodes.lock();
             let record = nodes.records.get_mut(&id).ok_or(Mismatch::UnknownWorker(id))?;
@@ -112,6 +150,16 @@ impl CatalogService {
             })?;
         }
         Ok(())
+    }
+
+    /// For how long a worker has not been heard of, at least.
+    pub(super) fn silence(&self, id: WorkerId) -> Duration {
+        self.heard.lock().get(&id).map_or(Duration::ZERO, |heard| self.clock.monotonic().saturating_sub(*heard))
+    }
+
+    /// Whether a worker is running, for all that is known.
+    pub(super) fn is_heard(&self, id: WorkerId) -> bool {
+        self.silence(id) < RUNNING_SILENCE && self.state().worker(id).is_some_and(|worker| worker.state == WorkerState::Up)
     }
 
     /// Stores how far the workers' logs have come.
@@ -141,7 +189,7 @@ impl CatalogService {
             let last = *heard.entry(w.id).or_insert(now);
             w.state == WorkerState::Up && now.saturating_sub(last) > WORKER_SILENCE
         };
-        let silent = state.workers().filter(|w| is_silent(w));
+        let silent = state.hosts().filter(|w| is_silent(w));
         silent.map(|w| Change::PutWorker(Worker { state: WorkerState::Down, ..Worker::clone(w) })).collect()
     }
 }
@@ -162,7 +210,7 @@ mod tests {
 
     fn new_worker(number: u32) -> RegisterRequest {
         let (node, address, log_end) = (NodeId(number.into()), format!("127.0.0.1:{number}"), LogPosition(10));
-        RegisterRequest { id: None, node, cluster: None, seen: None, log_end, address, groups: 1, last_timestamp: Timestamp::MIN }
+        RegisterRequest { id: None, node, cluster: None, seen: None, log_end, address, shards: 1, last_timestamp: Timestamp::MIN }
     }
 
     fn refusal(service: &CatalogService, request: RegisterRequest) -> Mismatch {

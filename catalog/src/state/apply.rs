@@ -1,5 +1,6 @@
 //! The pure step from one catalog state to the next: what each [`Change`] does to the contents.
 
+use crate::state::cluster;
 use common::ids::{Oid, RelationId, Timestamp};
 use common::user_types::UserType;
 
@@ -94,7 +95,10 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
             next.coordinators.remove(name);
             pending::forget_node(next, name);
         }
-        Change::PutWorker(worker) => drop(next.workers.insert(worker.id, worker.clone())),
+        Change::PutWorker(worker) => cluster::put_worker(next, worker),
+        Change::PutGroup(group) => drop(next.groups.insert(group.id, group.clone())),
+        Change::DropGroup(id) => drop(next.groups.remove(id)),
+        Change::PutClusterSettings(settings) => drop(next.settings.insert(cluster::SETTINGS.to_owned(), settings.clone())),
         Change::CreateCollation(_) | Change::DropCollation(_) => apply_to_collations(next, change)?,
         Change::CreateType(_) | Change::AlterType(_) | Change::DropType(_) => apply_to_types(next, change)?,
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use common::collations::CollationDefinition;
-use common::ids::{Oid, RelationId, TransactionId};
+use common::ids::{GroupId, Oid, RelationId, TransactionId};
 use common::user_types::UserType;
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +13,7 @@ use crate::objects::policies::Policy;
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
 use crate::objects::statistics::Statistics;
-use crate::objects::{Comment, Coordinator, Index, PartitionMap, Schema, Sequence, Table, View, Worker};
+use crate::objects::{ClusterSettings, Comment, Coordinator, Group, Index, PartitionMap, Schema, Sequence, Table, View, Worker};
 use crate::state::pending::Step;
 
 /// One change.
@@ -38,6 +38,10 @@ pub enum Change {
     /// A key space that nothing names any more.
     DropStorage(RelationId),
     PutWorker(Worker),
+    PutGroup(Group),
+    /// It has no partitions.
+    DropGroup(GroupId),
+    PutClusterSettings(ClusterSettings),
     PutCoordinator(Coordinator),
     /// It is gone; what its open transactions have put into the catalog goes too, unless it is prepared.
     DropCoordinator(String),
@@ -89,7 +93,14 @@ pub enum Change {
 impl Change {
     /// Whether plans depend on it; the coming and going of workers does not stop a schema change.
     pub(crate) fn is_schema_change(&self) -> bool {
-        !matches!(self, Self::PutWorker(_) | Self::PutCoordinator(_) | Self::OfTransaction(_, Step::Prepare { .. }))
+        !matches!(
+            self,
+            Self::PutWorker(_)
+                | Self::PutGroup(_)
+                | Self::PutClusterSettings(_)
+                | Self::PutCoordinator(_)
+                | Self::OfTransaction(_, Step::Prepare { .. })
+        )
     }
 
     /// Whether it drops an object that can have an owner, privileges or a comment.

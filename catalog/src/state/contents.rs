@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use common::collations::CollationDefinition;
-use common::ids::{CatalogVersion, Oid, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, RelationId, Timestamp, TransactionId, WorkerId};
 use common::user_types::UserType;
 use imbl::OrdMap;
 
@@ -13,7 +13,7 @@ use crate::objects::policies::Policy;
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
 use crate::objects::statistics::Statistics;
-use crate::objects::{Comment, Coordinator, Index, PartitionMap, Schema, Sequence, Table, View, Worker};
+use crate::objects::{ClusterSettings, Comment, Coordinator, Group, Index, PartitionMap, Schema, Sequence, Table, View, Worker};
 use crate::state::Dropped;
 use crate::state::collection::Collection;
 use crate::state::pending::{PendingChanges, PendingStorage, PendingTable};
@@ -50,6 +50,10 @@ pub(crate) struct Contents {
     pub(crate) login_settings: Collection<String, LoginSettings>,
     pub(crate) default_privileges: Collection<Oid, DefaultPrivileges>,
     pub(crate) workers: Collection<WorkerId, Worker>,
+    /// The catalog's own group is among them.
+    pub(crate) groups: Collection<GroupId, Group>,
+    /// One object, or none in a cluster that has the defaults.
+    pub(crate) settings: Collection<String, ClusterSettings>,
     /// Those that are alive, by name. Not stored: they come back by themselves.
     pub(crate) coordinators: Collection<String, Coordinator>,
     /// The open transactions that have changed the schema.

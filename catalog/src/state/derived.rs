@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use common::collations::{Collation, CollationDefinition};
-use common::ids::{FIRST_USER_OID, Oid, RelationId, WorkerId};
+use common::ids::{FIRST_USER_OID, GroupId, Oid, RelationId};
 use common::user_types::UserTypes;
 use imbl::OrdMap;
 use partition::bounds::Bounds;
@@ -18,8 +18,8 @@ use crate::state::terms::Term;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Derived {
     pub(crate) bounds: OrdMap<RelationId, Arc<Bounds>>,
-    /// How many partitions each worker has.
-    pub(crate) loads: OrdMap<WorkerId, usize>,
+    /// How many partitions each group has.
+    pub(crate) loads: OrdMap<GroupId, usize>,
     pub(crate) user_types: Arc<UserTypes>,
     /// Identifies these contents within the process.
     pub(crate) stamp: u64,
@@ -32,8 +32,8 @@ impl Derived {
     pub(crate) fn updated(&self, old: &Contents, new: &Contents) -> Self {
         let mut next = Self { stamp: new_stamp(), ..self.clone() };
         for Difference { key, old, new } in new.maps.differences(&old.maps) {
-            old.iter().flat_map(|map| &map.partitions).for_each(|partition| *next.loads.entry(partition.worker).or_default() -= 1);
-            new.iter().flat_map(|map| &map.partitions).for_each(|partition| *next.loads.entry(partition.worker).or_default() += 1);
+            old.iter().flat_map(|map| &map.partitions).for_each(|partition| *next.loads.entry(partition.group).or_default() -= 1);
+            new.iter().flat_map(|map| &map.partitions).for_each(|partition| *next.loads.entry(partition.group).or_default() += 1);
             match new {
                 Some(map) => next.bounds.insert(*key, Arc::new(Bounds::new(map.partitions.iter().map(|p| p.lower.clone()).collect()))),
                 None => next.bounds.remove(key),

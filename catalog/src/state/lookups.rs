@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use common::collations::CollationDefinition;
-use common::ids::{Oid, WorkerId};
+use common::ids::{GroupId, Oid};
 use common::user_types::UserType;
 
 use crate::objects::operators::Operator;
@@ -113,9 +113,9 @@ impl CatalogState {
         self.contents().collations.get(&oid)
     }
 
-    /// How many partitions a worker has.
-    pub fn partitions_on(&self, worker: WorkerId) -> usize {
-        self.derived().loads.get(&worker).copied().unwrap_or(0)
+    /// How many partitions a group has.
+    pub fn partitions_on(&self, group: GroupId) -> usize {
+        self.derived().loads.get(&group).copied().unwrap_or(0)
     }
 
     /// The functions and procedures that differ from those of another state, or whose schema does.

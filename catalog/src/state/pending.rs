@@ -15,7 +15,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use common::ids::{Oid, RelationId, TransactionId, WorkerId};
+use common::ids::{GroupId, Oid, RelationId, TransactionId};
 use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
@@ -86,7 +86,7 @@ pub(crate) struct PendingStorage {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Prepared {
     /// The workers that know the outcome.
-    pub participants: Vec<WorkerId>,
+    pub participants: Vec<GroupId>,
     pub changes: Vec<Change>,
 }
 

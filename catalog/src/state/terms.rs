@@ -15,7 +15,7 @@ use crate::objects::policies::Policy;
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
 use crate::objects::statistics::Statistics;
-use crate::objects::{Comment, Coordinator, Index, PartitionMap, Schema, Sequence, Table, View, ViewQuery, Worker};
+use crate::objects::{ClusterSettings, Comment, Coordinator, Group, Index, PartitionMap, Schema, Sequence, Table, View, ViewQuery, Worker};
 use crate::state::pending::{PendingChanges, PendingStorage, PendingTable};
 use crate::state::renumbering;
 
@@ -263,6 +263,8 @@ impl Indexed for PendingTable {
 
 impl Indexed for PartitionMap {}
 impl Indexed for Worker {}
+impl Indexed for Group {}
+impl Indexed for ClusterSettings {}
 impl Indexed for Coordinator {}
 impl Indexed for ObjectPrivileges {}
 impl Indexed for PendingChanges {}

@@ -93,7 +93,7 @@ fn hash(key: &str, value: Option<&[u8]>) -> u64 {
 /// The writing side. After a failed commit redb takes no other; the next one opens the file again.
 #[derive(Debug)]
 pub(super) struct Writer {
-    file: Arc<dyn StorageBackend>,
+    pub(super) file: Arc<dyn StorageBackend>,
     open: Option<Open>,
     /// Of the last commit that succeeded.
     pub(super) header: Header,

@@ -12,7 +12,7 @@ use crate::error::CatalogError;
 use crate::state::CatalogState;
 use crate::store::entries::{self, Found, Header};
 use crate::store::marks::Marks;
-use crate::store::{ENTRIES_FILE, FORMAT, Fault, MARKS_FILE, Stored, unpack};
+use crate::store::{ENTRIES_FILE, FORMAT, Fault, Head, MARKS_FILE, Stored, unpack};
 
 /// What a start finds.
 pub(super) struct Loaded {
@@ -53,7 +53,9 @@ pub(super) fn load(directory: &Path, entries: Vec<u8>, marks: &[u8]) -> Result<L
     if marks.syncs < header.marks_syncs {
         return Err(Fault::damaged(format_args!("it is older than {ENTRIES_FILE}")).at(&marks_path));
     }
-    let stored = decode(&header, entries).map_err(|fault| fault.at(&entries_path))?;
+    let head = Head { version: header.version, schema_version: header.schema_version, made_at: header.made_at };
+    let mut stored = decode(head, entries).map_err(|fault| fault.at(&entries_path))?;
+    stored.runs.insert(header.run, header.version);
     Ok(Loaded { stored, marks, header: Some(header) })
 }
 
@@ -65,19 +67,20 @@ fn first(stored: Stored, oracle: u64, ids: Option<u64>) -> Loaded {
     Loaded { stored, marks, header: None }
 }
 
-fn decode(header: &Header, entries: Vec<(String, Bytes)>) -> Result<Stored, Fault> {
+pub(super) fn decode(head: Head, entries: Vec<(String, Bytes)>) -> Result<Stored, Fault> {
     let (mut objects, mut stands, mut nodes, mut runs) = (Vec::new(), HashMap::new(), HashMap::new(), HashMap::new());
+    let mut proposals = Vec::new();
     for (key, value) in entries {
         let bad_key = |_| Fault::damaged(format_args!("it has the key \"{key}\""));
         match key.split_once('/') {
             Some(("stand", id)) => _ = stands.insert(Oid(id.parse().map_err(bad_key)?), unpack(&value)?),
             Some(("node", id)) => _ = nodes.insert(WorkerId(id.parse().map_err(bad_key)?), unpack(&value)?),
             Some(("run", id)) => _ = runs.insert(RunId(id.parse().map_err(bad_key)?), unpack(&value)?),
+            Some(("proposal", _)) => proposals.push(unpack(&value)?),
             _ => objects.push(Entry { key, value: Some(value) }),
         }
     }
-    runs.insert(header.run, header.version);
-    let Header { version, schema_version, made_at, .. } = *header;
+    let Head { version, schema_version, made_at } = head;
     let snapshot = Delta { from: CatalogVersion(0), version, schema_version, made_at, entries: objects };
-    Ok(Stored { state: CatalogState::from_snapshot(&snapshot).map_err(Fault::damaged)?, stands, nodes, runs })
+    Ok(Stored { state: CatalogState::from_snapshot(&snapshot).map_err(Fault::damaged)?, stands, nodes, runs, proposals })
 }

@@ -164,7 +164,7 @@ fn point_lines(point: &PointPlan, statement: &BoundStatement) -> Vec<String> {
         kind: RouteKind::Point,
         read: 1,
         total: target.map.partitions.len(),
-        workers: 1,
+        groups: 1,
         what: target.table.name.clone(),
         why: "the whole key is bound".into(),
     };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::state::CatalogState;
-use common::ids::{PartitionId, RelationId, WorkerId};
+use common::ids::{GroupId, PartitionId, RelationId};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use futures::future::join_all;
@@ -54,15 +54,15 @@ pub(super) struct Sizes(HashMap<PartitionId, PartitionSize>);
 impl Sizes {
     /// Asks all owners at the same time.
     pub(super) async fn ask(state: &CatalogState, directory: &Arc<dyn WorkerDirectory>) -> Self {
-        let mut asked: HashMap<WorkerId, Vec<(RelationId, PartitionId)>> = HashMap::new();
+        let mut asked: HashMap<GroupId, Vec<(RelationId, PartitionId)>> = HashMap::new();
         for map in state.partition_maps() {
             for partition in &map.partitions {
-                asked.entry(partition.worker).or_default().push((map.relation, partition.id));
+                asked.entry(partition.group).or_default().push((map.relation, partition.id));
             }
         }
-        let answers = asked.into_iter().map(|(worker, partitions)| async move {
-            let worker = directory.worker(worker).ok()?;
-            let sizes = tokio::time::timeout(ANSWER_WAIT, worker.sizes(partitions.clone())).await.ok()?.ok()?;
+        let answers = asked.into_iter().map(|(group, partitions)| async move {
+            let group = directory.leader(group).ok()?;
+            let sizes = tokio::time::timeout(ANSWER_WAIT, group.sizes(partitions.clone())).await.ok()?.ok()?;
             Some(partitions.into_iter().map(|(_, id)| id).zip(sizes).collect::<Vec<_>>())
         });
         Self(join_all(answers).await.into_iter().flatten().flatten().collect())
@@ -97,9 +97,9 @@ impl Sizes {
 
 /// How far the asynchronous indexes are, from all workers that answer.
 pub(super) async fn index_lags(state: &CatalogState, directory: &Arc<dyn WorkerDirectory>) -> Vec<IndexLag> {
-    let answers = state.workers().map(|worker| async move {
-        let worker = directory.worker(worker.id).ok()?;
-        tokio::time::timeout(ANSWER_WAIT, worker.index_lag()).await.ok()?.ok()
+    let answers = state.groups().map(|group| async move {
+        let group = directory.leader(group.id).ok()?;
+        tokio::time::timeout(ANSWER_WAIT, group.index_lag()).await.ok()?.ok()
     });
     join_all(answers).await.into_iter().flatten().flatten().collect()
 }

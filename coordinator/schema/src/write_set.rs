@@ -1,4 +1,4 @@
-//! The rows that a statement writes, sorted by the worker and partition that own them.
+//! The rows that a statement writes, sorted by the group and partition that own them.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use catalog::objects::PartitionMap;
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::{Oid, PartitionId, RelationId, WorkerId};
+use common::ids::{GroupId, Oid, PartitionId, RelationId};
 use partition::bounds::Bounds;
 use query::memory::Reservation;
 use rpc::worker_api::{PartitionRef, PartitionWrites, Precondition, RowWrite};
@@ -23,16 +23,16 @@ pub struct Destination<'a> {
 
 impl<'a> Destination<'a> {
     /// The owner of a key.
-    pub fn route(&self, key: &[u8]) -> (WorkerId, PartitionRef) {
+    pub fn route(&self, key: &[u8]) -> (GroupId, PartitionRef) {
         let partition = &self.map.partitions[self.bounds.route(key)];
-        (partition.worker, PartitionRef { id: partition.id, epoch: partition.epoch, group: partition.group })
+        (partition.group, PartitionRef { id: partition.id, epoch: partition.epoch, shard: partition.shard })
     }
 }
 
-/// Writes by worker, and within a worker by relation and partition.
+/// Writes by group, and within a group by relation and partition.
 #[derive(Debug, Default)]
 pub struct WriteSet {
-    by_worker: BTreeMap<WorkerId, BTreeMap<(RelationId, PartitionId), PartitionWrites>>,
+    by_group: BTreeMap<GroupId, BTreeMap<(RelationId, PartitionId), PartitionWrites>>,
     bytes: usize,
     rows: usize,
     /// What foreign keys must know of the rows.
@@ -44,12 +44,12 @@ pub struct WriteSet {
 impl WriteSet {
     /// Adds one row's change.
     pub fn add(&mut self, to: Destination<'_>, key: Bytes, row: Option<Bytes>, precondition: Precondition) {
-        let (worker, partition) = to.route(&key);
+        let (group, partition) = to.route(&key);
         let write = RowWrite { key, row, precondition };
         self.bytes += bytes_of(&write);
         self.rows += 1;
-        self.by_worker
-            .entry(worker)
+        self.by_group
+            .entry(group)
             .or_default()
             .entry((to.relation, partition.id))
             .or_insert_with(|| PartitionWrites { relation: to.relation, partition, writes: Vec::new(), constraint: to.constraint })
@@ -86,7 +86,7 @@ impl WriteSet {
             return None;
         }
         let mut piece = Self::default();
-        for (worker, parts) in &mut self.by_worker {
+        for (group, parts) in &mut self.by_group {
             for (id, part) in parts.iter_mut() {
                 let mut count = 0;
                 while count < part.writes.len() && piece.bytes < REQUEST_BYTES_MAX {
@@ -95,13 +95,13 @@ impl WriteSet {
                 }
                 if count > 0 {
                     let writes = part.writes.drain(..count).collect();
-                    piece.by_worker.entry(*worker).or_default().insert(*id, PartitionWrites { writes, ..*part });
+                    piece.by_group.entry(*group).or_default().insert(*id, PartitionWrites { writes, ..*part });
                     piece.rows += count;
                 }
             }
             parts.retain(|_, part| !part.writes.is_empty());
         }
-        self.by_worker.retain(|_, parts| !parts.is_empty());
+        self.by_group.retain(|_, parts| !parts.is_empty());
         self.bytes -= piece.bytes;
         self.rows -= piece.rows;
         if self.is_empty() {
@@ -120,13 +120,13 @@ impl WriteSet {
         self.rows == 0
     }
 
-    /// The workers that own the rows.
-    pub fn workers(&self) -> impl Iterator<Item = WorkerId> + '_ {
-        self.by_worker.keys().copied()
+    /// The groups that own the rows.
+    pub fn groups(&self) -> impl Iterator<Item = GroupId> + '_ {
+        self.by_group.keys().copied()
     }
 
-    /// Takes everything out, as requests carry it: many rows in the order of their keys, so that the worker finds each place near the last.
-    pub fn take(&mut self) -> Vec<(WorkerId, Vec<PartitionWrites>)> {
+    /// Takes everything out, as requests carry it: many rows in the order of their keys, so that the group finds each place near the last.
+    pub fn take(&mut self) -> Vec<(GroupId, Vec<PartitionWrites>)> {
         self.bytes = 0;
         self.rows = 0;
         self.memory = None;
@@ -136,8 +136,8 @@ impl WriteSet {
             }
             part
         };
-        let by_worker = std::mem::take(&mut self.by_worker).into_iter();
-        by_worker.map(|(worker, parts)| (worker, parts.into_values().map(in_order).collect())).collect()
+        let by_group = std::mem::take(&mut self.by_group).into_iter();
+        by_group.map(|(group, parts)| (group, parts.into_values().map(in_order).collect())).collect()
     }
 }
 
@@ -154,7 +154,7 @@ fn bytes_of(write: &RowWrite) -> usize {
     write.key.len() + write.row.as_ref().map_or(0, Bytes::len) + PER_WRITE_BYTES
 }
 
-/// A write that a worker refused, found again in the request that was sent.
+/// A write that a group refused, found again in the request that was sent.
 #[derive(Clone, Debug)]
 pub struct Refusal {
     pub relation: RelationId,

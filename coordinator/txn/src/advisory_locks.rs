@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::{Oid, WorkerId};
+use common::ids::{GroupId, Oid};
 use common::sqlstate::SqlState;
 use parking_lot::Mutex;
 use rpc::coordinator_api::SessionLock;
@@ -316,8 +316,8 @@ impl Drop for Unsure<'_> {
         let (coordinator, session, key) = (Arc::clone(&self.locks.coordinator), self.locks.session, self.key);
         let keep = self.locks.taken.lock().get(&key).and_then(Taken::mode);
         common::tasks::spawn("advisory_unlock", async move {
-            if let Ok(worker) = keeper(&coordinator)
-                && let Err(error) = worker.advisory_unlock(session, key, keep).await
+            if let Ok(group) = keeper(&coordinator)
+                && let Err(error) = group.advisory_unlock(session, key, keep).await
             {
                 tracing::debug!(%error, "an advisory lock may be held for nothing until its session ends");
             }
@@ -332,8 +332,8 @@ impl Drop for SessionLocks {
         }
         let (coordinator, session) = (Arc::clone(&self.coordinator), self.session);
         common::tasks::spawn("end_session", async move {
-            if let Ok(worker) = keeper(&coordinator)
-                && let Err(error) = worker.end_session(session).await
+            if let Ok(group) = keeper(&coordinator)
+                && let Err(error) = group.end_session(session).await
             {
                 tracing::debug!(%error, "a session's advisory locks stay until the worker forgets it");
             }
@@ -380,11 +380,11 @@ async fn renew_leases(coordinator: &Coordinator) -> Result<(), Report> {
 
 /// The worker that keeps the advisory locks.
 pub(crate) fn keeper(coordinator: &Coordinator) -> Result<Arc<dyn WorkerApi>, Report> {
-    coordinator.worker(keeper_id(coordinator)?)
+    coordinator.leader(keeper_id(coordinator)?)
 }
 
 /// Its id.
-pub fn keeper_id(coordinator: &Coordinator) -> Result<WorkerId, Report> {
-    let first = coordinator.state().workers().map(|worker| worker.id).min();
+pub fn keeper_id(coordinator: &Coordinator) -> Result<GroupId, Report> {
+    let first = coordinator.state().groups().map(|group| group.id).min();
     first.ok_or_else(|| Report::new(SqlState::CONNECTION_FAILURE, "there is no worker to keep the lock"))
 }

@@ -10,7 +10,7 @@ use catalog::client::CatalogCache;
 use catalog::state::CatalogState;
 use common::clock::Clock;
 use common::error::Report;
-use common::ids::{CatalogVersion, Oid, Timestamp, TransactionId, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
 use parking_lot::Mutex;
 use query::planner::Planner;
@@ -202,9 +202,9 @@ impl Coordinator {
         self.catalog.timestamps(1).await
     }
 
-    /// A worker by id.
-    pub fn worker(&self, id: WorkerId) -> Result<Arc<dyn WorkerApi>, Report> {
-        self.directory.worker(id)
+    /// A group's leader.
+    pub fn leader(&self, id: GroupId) -> Result<Arc<dyn WorkerApi>, Report> {
+        self.directory.leader(id)
     }
 
     /// Makes schema changes and waits until this coordinator sees them.
@@ -234,7 +234,7 @@ impl Coordinator {
     /// Ends the waits for locks of a session whose statement is to end.
     pub async fn cancel_waits(&self, session: i32) {
         let state = self.state();
-        let calls = state.workers().filter_map(|worker| self.worker(worker.id).ok()).map(|api| async move {
+        let calls = state.groups().filter_map(|group| self.leader(group.id).ok()).map(|api| async move {
             if let Err(error) = api.cancel_waits(session).await {
                 tracing::debug!(%error, "a wait could not be ended");
             }
@@ -254,8 +254,8 @@ impl Coordinator {
 
     async fn maintain(&self, task: StorageTask) -> Result<(), Report> {
         let state = self.state();
-        let live = state.workers().filter(|worker| worker.state == catalog::objects::WorkerState::Up);
-        let calls = live.map(|worker| async move { self.worker(worker.id)?.maintain(task).await });
+        let live = state.live_groups();
+        let calls = live.map(|group| async move { self.leader(group.id)?.maintain(task).await });
         futures::future::try_join_all(calls).await.map(drop)
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::{TransactionId, WorkerId};
+use common::ids::{GroupId, TransactionId};
 use futures::future::join_all;
 use parking_lot::Mutex;
 
@@ -15,22 +15,22 @@ const KEEP_ALIVE: Duration = Duration::from_secs(1);
 
 /// The transactions that this coordinator runs, so that their participants are kept alive.
 #[derive(Debug, Default)]
-pub struct LiveTransactions(Mutex<HashMap<TransactionId, BTreeSet<WorkerId>>>);
+pub struct LiveTransactions(Mutex<HashMap<TransactionId, BTreeSet<GroupId>>>);
 
 impl LiveTransactions {
-    pub(crate) fn touch(&self, id: TransactionId, workers: impl Iterator<Item = WorkerId>) {
-        self.0.lock().entry(id).or_default().extend(workers);
+    pub(crate) fn touch(&self, id: TransactionId, groups: impl Iterator<Item = GroupId>) {
+        self.0.lock().entry(id).or_default().extend(groups);
     }
 
     pub(crate) fn forget(&self, id: TransactionId) {
         self.0.lock().remove(&id);
     }
 
-    fn by_worker(&self) -> HashMap<WorkerId, Vec<TransactionId>> {
+    fn by_group(&self) -> HashMap<GroupId, Vec<TransactionId>> {
         let mut out: HashMap<_, Vec<_>> = HashMap::new();
-        for (id, workers) in self.0.lock().iter() {
-            for worker in workers {
-                out.entry(*worker).or_default().push(*id);
+        for (id, groups) in self.0.lock().iter() {
+            for group in groups {
+                out.entry(*group).or_default().push(*id);
             }
         }
         out
@@ -44,8 +44,8 @@ pub async fn keep_transactions_alive(coordinator: Arc<Coordinator>, stop: tokio_
             () = stop.cancelled() => return,
             () = tokio::time::sleep(KEEP_ALIVE) => {}
         }
-        let calls = coordinator.transactions.by_worker().into_iter().map(|(worker, transactions)| {
-            let api = coordinator.worker(worker);
+        let calls = coordinator.transactions.by_group().into_iter().map(|(group, transactions)| {
+            let api = coordinator.leader(group);
             // One that does not answer keeps no other from hearing.
             async move { tokio::time::timeout(KEEP_ALIVE, async { api?.keep_alive(transactions).await }).await }
         });

@@ -20,7 +20,7 @@ use catalog::state::pending::{Prepared, Step};
 use catalog::transaction_state::TransactionState;
 use common::error::Report;
 use common::fail_point;
-use common::ids::{CatalogVersion, Oid, Timestamp, TransactionId, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
 use parking_lot::Mutex;
 use rpc::worker_api::{LockWait, Outcome, Vote};
@@ -318,7 +318,7 @@ impl SchemaChanges {
     }
 
     /// Makes sure that the changes can follow the commit of the rows.
-    async fn prepare(&self, participants: Vec<WorkerId>, changes: Vec<Change>) -> Result<(), Report> {
+    async fn prepare(&self, participants: Vec<GroupId>, changes: Vec<Change>) -> Result<(), Report> {
         let prepared = Prepared { participants, changes };
         let node = self.coordinator.options.name.clone();
         self.propose_last(Step::Prepare { node, prepared }).await
@@ -464,11 +464,11 @@ pub async fn tend_schema_changes(coordinator: Arc<Coordinator>, stop: tokio_util
 }
 
 /// What became of a prepared transaction, when its participants say so.
-async fn outcome(coordinator: &Coordinator, id: TransactionId, participants: &[WorkerId]) -> Option<Step> {
-    let votes = participants.iter().map(|worker| async move { coordinator.worker(*worker)?.vote_of(id).await });
+async fn outcome(coordinator: &Coordinator, id: TransactionId, participants: &[GroupId]) -> Option<Step> {
+    let votes = participants.iter().map(|group| async move { coordinator.leader(*group)?.vote_of(id).await });
     let votes: Result<Vec<Vote>, Report> = futures::future::join_all(votes).await.into_iter().collect();
     let votes = votes.ok()?;
-    let is_lost = |vote: &Vote| matches!(vote, Vote::Forbidden | Vote::Decided(Outcome::Aborted));
+    let is_lost = |vote: &Vote| matches!(vote, Vote::Forbidden | Vote::Forgotten | Vote::Decided(Outcome::Aborted));
     let is_committed = |vote: &Vote| matches!(vote, Vote::Decided(Outcome::Committed(_)));
     // Votes alone decide nothing: a worker that is not named here, where a serializable transaction has only read, may have refused its own.
     match (votes.iter().any(is_lost), votes.iter().any(is_committed)) {

@@ -1,6 +1,6 @@
 //! The coordinator's side of transactions: see [`rpc::worker_api`] for the protocol.
 //!
-//! A [`Transaction`] is what a statement (or a block) does at the workers under one id. A statement by itself whose writes all go to one worker
+//! A [`Transaction`] is what a statement (or a block) does at the groups under one id. A statement by itself whose writes all go to one group
 //! has none: its commit is one message. What a session knows of BEGIN … COMMIT is [`crate::transaction_block`].
 
 mod commit;
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use common::error::Report;
-use common::ids::{CatalogVersion, OwnWrites, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{CatalogVersion, GroupId, OwnWrites, RelationId, Timestamp, TransactionId};
 use futures::future::join_all;
 use query::read_log::ReadLog;
 use rpc::worker_api::{LockWait, Outcome, PartitionWrites, ReadingTransaction, UndoRequest, WriteRequest, WriteResponse};
@@ -50,7 +50,7 @@ impl Known {
     }
 }
 
-/// What a transaction knows of one of its workers.
+/// What a transaction knows of one of its groups.
 #[derive(Clone, Debug, Default)]
 struct Participant {
     known: Known,
@@ -80,7 +80,7 @@ pub struct SerializableReads {
 pub struct Transaction {
     coordinator: Arc<Coordinator>,
     id: TransactionId,
-    participants: BTreeMap<WorkerId, Participant>,
+    participants: BTreeMap<GroupId, Participant>,
     /// The timestamp of the newest write that was answered.
     written: Arc<AtomicU64>,
     /// Each place that was marked, and each return to one, began the next; see [`rpc::worker_api::LockRequest::stage`].
@@ -115,8 +115,8 @@ impl Transaction {
         self.serializable = reads;
     }
 
-    /// The workers that vote on its writes; none when it has not written.
-    pub fn voters(&self) -> Vec<WorkerId> {
+    /// The groups that vote on its writes; none when it has not written.
+    pub fn voters(&self) -> Vec<GroupId> {
         if self.has_written { self.participants.keys().copied().collect() } else { Vec::new() }
     }
 
@@ -139,19 +139,19 @@ impl Transaction {
     pub fn reading(&self) -> ReadingTransaction {
         let writes = OwnWrites { transaction: self.id, up_to: Timestamp(self.written.load(Ordering::Acquire)) };
         let known = self.participants.iter().filter(|(_, participant)| participant.known.get());
-        ReadingTransaction { writes, known_at: known.map(|(worker, _)| *worker).collect() }
+        ReadingTransaction { writes, known_at: known.map(|(group, _)| *group).collect() }
     }
 
-    /// Notes that a worker holds something of it; done before the worker is asked, so that an unanswered call is cleaned up as well. Who has asked
+    /// Notes that a group holds something of it; done before the group is asked, so that an unanswered call is cleaned up as well. Who has asked
     /// notes in the answer whether it was answered.
-    pub fn touch(&mut self, worker: WorkerId) -> Known {
-        self.participant(worker).known.clone()
+    pub fn touch(&mut self, group: GroupId) -> Known {
+        self.participant(group).known.clone()
     }
 
-    fn participant(&mut self, worker: WorkerId) -> &mut Participant {
+    fn participant(&mut self, group: GroupId) -> &mut Participant {
         let (coordinator, id) = (&self.coordinator, self.id);
-        let participant = self.participants.entry(worker).or_insert_with(|| {
-            coordinator.transactions.touch(id, std::iter::once(worker));
+        let participant = self.participants.entry(group).or_insert_with(|| {
+            coordinator.transactions.touch(id, std::iter::once(group));
             Participant::default()
         });
         participant.stage = self.stage;
@@ -173,9 +173,9 @@ impl Transaction {
     pub async fn undo(&mut self, to: Mark) -> Result<(), Report> {
         self.stage += 1;
         let (id, coordinator, written, stage) = (self.id, &self.coordinator, &self.written, self.stage);
-        let calls = self.participants.iter_mut().filter(|(_, participant)| participant.stage > to.stage).map(|(worker, participant)| {
+        let calls = self.participants.iter_mut().filter(|(_, participant)| participant.stage > to.stage).map(|(group, participant)| {
             let request = UndoRequest { transaction: id, after: to.written, to: to.stage, stage, is_known: participant.known.get() };
-            let api = coordinator.worker(*worker);
+            let api = coordinator.leader(*group);
             async move {
                 let at = api?.undo(request).await?;
                 // Later marks are above what was undone.
@@ -203,11 +203,11 @@ impl Transaction {
     fn requests(&mut self, catalog_version: CatalogVersion, writes: &mut WriteSet, wait: LockWait) -> Writing {
         self.has_written = true;
         let (stage, transaction, is_serializable) = (self.stage, self.id, self.serializable.is_some());
-        let requests = writes.take().into_iter().map(|(worker, partitions)| {
+        let requests = writes.take().into_iter().map(|(group, partitions)| {
             self.relations.extend(partitions.iter().map(|part| part.relation));
-            let known = self.touch(worker);
+            let known = self.touch(group);
             let request = WriteRequest { catalog_version, transaction, partitions, wait, is_known: known.get(), stage, is_serializable };
-            (worker, known, request)
+            (group, known, request)
         });
         let requests = requests.collect();
         let reads = self.serializable.as_ref().map(|reads| Arc::clone(&reads.log));
@@ -268,7 +268,7 @@ impl Drop for WriteInFlight {
 /// Write requests, ready to go.
 struct Writing {
     coordinator: Arc<Coordinator>,
-    requests: Vec<(WorkerId, Known, WriteRequest)>,
+    requests: Vec<(GroupId, Known, WriteRequest)>,
     written: Arc<AtomicU64>,
     /// Of a serializable transaction: what it has read.
     reads: Option<Arc<ReadLog>>,
@@ -277,8 +277,8 @@ struct Writing {
 impl Writing {
     async fn send(self) -> Result<Option<Refusal>, Report> {
         let (written, reads) = (&self.written, &self.reads);
-        let calls = self.requests.into_iter().map(|(worker, known, request)| {
-            let api = self.coordinator.worker(worker);
+        let calls = self.requests.into_iter().map(|(group, known, request)| {
+            let api = self.coordinator.leader(group);
             async move {
                 let sent = request.partitions.clone();
                 let response = api?.write(request).await?;
@@ -292,7 +292,7 @@ impl Writing {
                         let refusal = Refusal::find(&sent, &outcome)?;
                         // The sender has learnt that the row is there.
                         if let (Some(refusal), Some(reads)) = (&refusal, reads) {
-                            note_refusal(reads, worker, &sent, refusal);
+                            note_refusal(reads, group, &sent, refusal);
                         }
                         Ok(refusal)
                     }
@@ -303,19 +303,19 @@ impl Writing {
     }
 }
 
-fn note_refusal(reads: &ReadLog, worker: WorkerId, sent: &[PartitionWrites], refusal: &Refusal) {
+fn note_refusal(reads: &ReadLog, group: GroupId, sent: &[PartitionWrites], refusal: &Refusal) {
     if let Some(part) = sent.iter().find(|part| part.relation == refusal.relation && part.writes.iter().any(|w| w.key == refusal.key)) {
-        reads.add_key(worker, part.partition, part.relation, &refusal.key);
+        reads.add_key(group, part.partition, part.relation, &refusal.key);
         if let RefusalKind::Duplicate { existing, .. } = &refusal.kind {
-            reads.add_key(worker, part.partition, part.relation, existing);
+            reads.add_key(group, part.partition, part.relation, existing);
         }
     }
 }
 
-async fn decide(coordinator: &Coordinator, id: TransactionId, participants: Vec<WorkerId>, outcome: Outcome) {
-    let calls = participants.into_iter().map(|worker| async move {
+async fn decide(coordinator: &Coordinator, id: TransactionId, participants: Vec<GroupId>, outcome: Outcome) {
+    let calls = participants.into_iter().map(|group| async move {
         for _ in 0..DECIDE_ATTEMPTS {
-            let told = match coordinator.worker(worker) {
+            let told = match coordinator.leader(group) {
                 Ok(api) => api.decide(id, outcome).await,
                 Err(error) => Err(error),
             };
@@ -324,7 +324,7 @@ async fn decide(coordinator: &Coordinator, id: TransactionId, participants: Vec<
                     common::fail_point::reached("coordinator.decided");
                     return;
                 }
-                Err(error) => tracing::debug!(%worker, %error, "a decision did not arrive"),
+                Err(error) => tracing::debug!(%group, %error, "a decision did not arrive"),
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }

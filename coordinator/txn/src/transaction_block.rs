@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use catalog::objects::triggers::ConstraintTiming;
 use common::error::Report;
-use common::ids::{CatalogVersion, Oid, RelationId, Timestamp, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, RelationId, Timestamp};
 use common::sqlstate::SqlState;
 use query::read_log::ReadLog;
 use rpc::worker_api::{LockWait, ReadAt, Reading};
@@ -134,7 +134,7 @@ impl TransactionBlock {
     /// What the reads of a statement that begins now carry, of this block's writes too.
     pub fn reading(&self, catalog_version: CatalogVersion, at: ReadAt, wait: LockWait) -> Reading {
         let transaction = self.0.as_ref().and_then(|block| block.transaction.as_ref());
-        Reading { catalog_version, at, own: transaction.map(Transaction::reading), wait }
+        Reading { catalog_version, at, own: transaction.map(Transaction::reading), wait, may_follow: false }
     }
 
     /// Lets go of what a block without writes has locked, at workers that know this version of the catalog.
@@ -145,7 +145,7 @@ impl TransactionBlock {
     }
 
     /// The workers that vote on the block's writes; none when it has not written.
-    pub fn voters(&self) -> Vec<WorkerId> {
+    pub fn voters(&self) -> Vec<GroupId> {
         self.0.as_ref().and_then(|block| block.transaction.as_ref()).map(Transaction::voters).unwrap_or_default()
     }
 

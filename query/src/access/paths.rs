@@ -5,7 +5,7 @@ use std::sync::Arc;
 use catalog::objects::{Index, IndexScope, IndexState, PartitionMap, Table};
 use catalog::state::CatalogState;
 use common::error::{Report, SqlError};
-use common::ids::WorkerId;
+use common::ids::GroupId;
 use common::row::ROW_KEY;
 use partition::bounds::Bounds;
 use partition::key::KeySchema;
@@ -34,7 +34,7 @@ pub struct Route {
     pub kind: RouteKind,
     pub read: usize,
     pub total: usize,
-    pub workers: usize,
+    pub groups: usize,
     /// The table or index that is read, as `cars` or `cars_color on cars`.
     pub what: String,
     /// Why the others were left out.
@@ -49,10 +49,10 @@ pub enum Structure {
     GlobalIndex(Arc<Index>),
 }
 
-/// The pieces of one worker.
+/// The pieces of one group.
 #[derive(Clone, Debug)]
-pub struct WorkerPieces {
-    pub worker: WorkerId,
+pub struct GroupPieces {
+    pub group: GroupId,
     pub pieces: Vec<ScanPiece>,
 }
 
@@ -60,7 +60,7 @@ pub struct WorkerPieces {
 #[derive(Clone, Debug)]
 pub struct Access {
     pub structure: Structure,
-    pub workers: Vec<WorkerPieces>,
+    pub groups: Vec<GroupPieces>,
     pub route: Route,
     /// How many ranges are read: with one range no row is found twice.
     pub ranges: usize,
@@ -128,19 +128,19 @@ fn by_table_key(state: &CatalogState, table: &Table, constraints: &Constraints) 
     let bounds = state.bounds(table.storage).ok_or_else(|| missing_map(&table.name))?;
     if let Some(key) = constraints.row_key() {
         let ranges = vec![KeyRange::point(key)];
-        let workers = pieces(&map, &bounds, &ranges);
-        let route = route(&workers, map.partitions.len(), true, table.name.clone(), vec![ROW_KEY.to_owned()]);
-        return Ok(Access { structure: Structure::Table, workers, route, ranges: 1, is_one_hash: true });
+        let groups = pieces(&map, &bounds, &ranges);
+        let route = route(&groups, map.partitions.len(), true, table.name.clone(), vec![ROW_KEY.to_owned()]);
+        return Ok(Access { structure: Structure::Table, groups, route, ranges: 1, is_one_hash: true });
     }
     let partitioning = &table.partitioning;
     let columns = column_constraints(table, partitioning.key_columns.iter().copied(), constraints);
     let pruned = prune_alternatives(table, constraints, &columns)?;
-    let workers = pieces(&map, &bounds, &pruned.ranges);
+    let groups = pieces(&map, &bounds, &pruned.ranges);
     let is_point = (0..partitioning.columns.len()).all(|at| is_single(columns.get(at)));
     let names =
         partitioning.key_columns.iter().take(pruned.columns_used).filter_map(|a| table.column(*a)).map(|c| c.name.clone()).collect();
-    let route = route(&workers, map.partitions.len(), is_point, table.name.clone(), names);
-    Ok(Access { structure: Structure::Table, workers, route, ranges: pruned.ranges.len(), is_one_hash: is_point })
+    let route = route(&groups, map.partitions.len(), is_point, table.name.clone(), names);
+    Ok(Access { structure: Structure::Table, groups, route, ranges: pruned.ranges.len(), is_one_hash: is_point })
 }
 
 /// The access through an index whose first columns are bound to values, and how many are.
@@ -170,12 +170,12 @@ fn by_index(
             let keys = column_constraints(table, table.partitioning.key_columns.iter().copied(), constraints);
             let bounds = state.bounds(table.storage).ok_or_else(|| missing_map(&table.name))?;
             let rows = prune(&table.partitioning.key, &keys)?;
-            let workers = index_pieces(&map, &bounds, &rows.ranges, &entries.ranges);
-            let mut route = route(&workers, map.partitions.len(), false, what, names);
+            let groups = index_pieces(&map, &bounds, &rows.ranges, &entries.ranges);
+            let mut route = route(&groups, map.partitions.len(), false, what, names);
             if route.read == route.total {
                 route.why = "a local index: every partition indexes its own rows".into();
             }
-            Access { structure: Structure::LocalIndex(Arc::clone(index)), workers, route, ranges: entries.ranges.len(), is_one_hash: false }
+            Access { structure: Structure::LocalIndex(Arc::clone(index)), groups, route, ranges: entries.ranges.len(), is_one_hash: false }
         }
         IndexScope::Global { partitioning, .. } => {
             if bound < partitioning.key.hash_columns {
@@ -184,23 +184,17 @@ fn by_index(
             let map = state.partition_map(index.storage).ok_or_else(|| missing_map(&index.name))?;
             let bounds = state.bounds(index.storage).ok_or_else(|| missing_map(&index.name))?;
             let entries = prune(&partitioning.key, &columns)?;
-            let workers = pieces(&map, &bounds, &entries.ranges);
+            let groups = pieces(&map, &bounds, &entries.ranges);
             let is_point = (0..bound).all(|at| is_single(columns.get(at)));
-            let route = route(&workers, map.partitions.len(), is_point, what, names);
-            Access {
-                structure: Structure::GlobalIndex(Arc::clone(index)),
-                workers,
-                route,
-                ranges: entries.ranges.len(),
-                is_one_hash: false,
-            }
+            let route = route(&groups, map.partitions.len(), is_point, what, names);
+            Access { structure: Structure::GlobalIndex(Arc::clone(index)), groups, route, ranges: entries.ranges.len(), is_one_hash: false }
         }
     };
     Ok(Some((bound, access)))
 }
 
-fn route(workers: &[WorkerPieces], total: usize, is_point: bool, what: String, bound: Vec<String>) -> Route {
-    let mut read: Vec<_> = workers.iter().flat_map(|w| w.pieces.iter().map(|p| p.partition.id)).collect();
+fn route(groups: &[GroupPieces], total: usize, is_point: bool, what: String, bound: Vec<String>) -> Route {
+    let mut read: Vec<_> = groups.iter().flat_map(|w| w.pieces.iter().map(|p| p.partition.id)).collect();
     read.sort_unstable();
     read.dedup();
     let kind = match read.len() {
@@ -215,46 +209,46 @@ fn route(workers: &[WorkerPieces], total: usize, is_point: bool, what: String, b
     } else {
         format!("the condition on {} leaves all partitions", bound.join(", "))
     };
-    Route { kind, read: read.len(), total, workers: workers.len(), what, why }
+    Route { kind, read: read.len(), total, groups: groups.len(), what, why }
 }
 
 /// A partition as requests name it.
 pub fn partition_ref(partition: &catalog::objects::Partition) -> PartitionRef {
-    PartitionRef { id: partition.id, epoch: partition.epoch, group: partition.group }
+    PartitionRef { id: partition.id, epoch: partition.epoch, shard: partition.shard }
 }
 
-fn add(workers: &mut Vec<WorkerPieces>, worker: WorkerId, piece: ScanPiece) {
-    match workers.iter_mut().find(|w| w.worker == worker) {
+fn add(groups: &mut Vec<GroupPieces>, group: GroupId, piece: ScanPiece) {
+    match groups.iter_mut().find(|w| w.group == group) {
         Some(found) => found.pieces.push(piece),
-        None => workers.push(WorkerPieces { worker, pieces: vec![piece] }),
+        None => groups.push(GroupPieces { group, pieces: vec![piece] }),
     }
 }
 
 /// The pieces of ranges of a relation's own keys.
-pub fn pieces(map: &PartitionMap, bounds: &Bounds, ranges: &[KeyRange]) -> Vec<WorkerPieces> {
-    let mut workers = Vec::new();
+pub fn pieces(map: &PartitionMap, bounds: &Bounds, ranges: &[KeyRange]) -> Vec<GroupPieces> {
+    let mut groups = Vec::new();
     for range in ranges {
         for at in bounds.overlapping(range) {
             let partition = &map.partitions[at];
             let part = bounds.range(at).intersect(range);
-            add(&mut workers, partition.worker, ScanPiece { partition: partition_ref(partition), lo: part.lo, hi: part.hi });
+            add(&mut groups, partition.group, ScanPiece { partition: partition_ref(partition), lo: part.lo, hi: part.hi });
         }
     }
-    workers
+    groups
 }
 
 /// The pieces of ranges of a local index, in the table's partitions that the row ranges leave.
-fn index_pieces(map: &PartitionMap, bounds: &Bounds, rows: &[KeyRange], entries: &[KeyRange]) -> Vec<WorkerPieces> {
+fn index_pieces(map: &PartitionMap, bounds: &Bounds, rows: &[KeyRange], entries: &[KeyRange]) -> Vec<GroupPieces> {
     let mut wanted: Vec<usize> = rows.iter().flat_map(|range| bounds.overlapping(range)).collect();
     wanted.sort_unstable();
     wanted.dedup();
-    let mut workers = Vec::new();
+    let mut groups = Vec::new();
     for at in wanted {
         let partition = &map.partitions[at];
         for range in entries {
             let piece = ScanPiece { partition: partition_ref(partition), lo: range.lo.clone(), hi: range.hi.clone() };
-            add(&mut workers, partition.worker, piece);
+            add(&mut groups, partition.group, piece);
         }
     }
-    workers
+    groups
 }

@@ -20,7 +20,7 @@ use rpc::worker_api::ReadAt;
 
 use crate::access::index_conditions::IndexConditions;
 use crate::access::partition_pruning;
-use crate::access::paths::{self, Access, Structure, WorkerPieces};
+use crate::access::paths::{self, Access, GroupPieces, Structure};
 use crate::access::table_tree::TableTree;
 use crate::context::StatementContext;
 use crate::distributed::layout::{Layout, streams};
@@ -167,9 +167,9 @@ async fn is_fresh(way: &Access, statement: &StatementContext) -> Result<bool> {
     };
     // However old its entries may be, it must have been complete once.
     let at = at.max(Timestamp(Timestamp::MIN.0 + 1));
-    for WorkerPieces { worker, .. } in &way.workers {
-        let worker = statement.directory.worker(*worker).map_err(raise)?;
-        if !worker.index_fresh(statement.catalog.version(), index.oid, index.storage, at, INDEX_WAIT_MS).await.map_err(raise)? {
+    for GroupPieces { group, .. } in &way.groups {
+        let group = statement.directory.leader(*group).map_err(raise)?;
+        if !group.index_fresh(statement.catalog.version(), index.oid, index.storage, at, INDEX_WAIT_MS).await.map_err(raise)? {
             return Ok(false);
         }
     }
@@ -190,7 +190,7 @@ fn plan(
         Structure::Table | Structure::LocalIndex(_) => table.storage,
     };
     let map = statement.catalog.partition_map(cut).ok_or_else(|| DataFusionError::Internal("a relation without a partition map".into()))?;
-    let (slots, targets, streams) = streams(&way.workers, &map);
+    let (slots, targets, streams) = streams(&way.groups, &map);
     if streams.is_empty() {
         return Ok(Arc::new(EmptyExec::new(schema)));
     }

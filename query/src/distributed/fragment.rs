@@ -1,5 +1,6 @@
 //! Runs a fragment on a worker.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use common::error::Report;
@@ -44,8 +45,8 @@ pub fn run(request: FragmentRequest, source: Arc<dyn ScanSource>) -> Answer<Batc
 fn decoded(plan: &FragmentPlan, context: &TaskContext) -> Answer<Arc<dyn ExecutionPlan>> {
     match plan {
         FragmentPlan::Encoded(bytes) => codec::decode(bytes, context).and_then(limit_batches).map_err(|e| report(&e)),
-        FragmentPlan::Local(plan) => match plan.downcast_ref::<LocalFragment>() {
-            Some(LocalFragment(plan)) => Ok(Arc::clone(plan)),
+        FragmentPlan::Local(plan) => match (plan.as_ref() as &dyn Any).downcast_ref::<LocalFragment>() {
+            Some(fragment) => Ok(Arc::clone(&fragment.running)),
             None => Err(Report::internal("a local fragment of another kind")),
         },
     }

@@ -1,7 +1,7 @@
 //! How the streams of a scatter follow the partitions of a table.
 //!
-//! A table's partitions are dealt to streams in one way, whatever a statement reads of them: a partition's place on its worker decides its stream.
-//! Two hash tables with the same partition-key types, the same ranges and the same workers ([`Layout::lines_up`]) so keep equal partition-column
+//! A table's partitions are dealt to streams in one way, whatever a statement reads of them: a partition's place on its group decides its stream.
+//! Two hash tables with the same partition-key types, the same ranges and the same groups ([`Layout::lines_up`]) so keep equal partition-column
 //! values in the same stream, and joins and groups by these columns need nothing from another stream.
 
 use std::collections::BTreeMap;
@@ -9,21 +9,21 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::objects::{PartitionMap, PartitionMethod, Table};
-use common::ids::WorkerId;
+use common::ids::GroupId;
 use datafusion::physical_plan::ExecutionPlan;
 use partition::key::KeyColumn;
 
-use crate::access::paths::WorkerPieces;
+use crate::access::paths::GroupPieces;
 use crate::distributed::scatter::Target;
 use crate::scan::{ScanColumn, ScanPiece};
 
-/// Streams that one worker is asked for, at most: one for each core of a small machine.
+/// Streams that one group is asked for, at most: one for each core of a small machine.
 const STREAMS_MAX: usize = 4;
 /// A bound of a hash table that is no longer than this cuts between hash values, not within one.
 const HASH_PREFIX_BYTES: usize = 2;
 
-/// A stream: a worker and a number there.
-pub type Slot = (WorkerId, usize);
+/// A stream: a group and a number there.
+pub type Slot = (GroupId, usize);
 
 /// What a scatter's streams have to do with partition columns.
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ pub struct Layout {
 struct Cut {
     key: Vec<KeyColumn>,
     buckets: u32,
-    partitions: Vec<(Bytes, WorkerId)>,
+    partitions: Vec<(Bytes, GroupId)>,
 }
 
 impl Layout {
@@ -55,7 +55,7 @@ impl Layout {
         };
         let columns = partitioning.columns.iter().map(place).collect::<Option<Vec<usize>>>()?;
         let key = partitioning.key.columns[..partitioning.key.hash_columns].to_vec();
-        let partitions = map.partitions.iter().map(|p| (p.lower.clone(), p.worker)).collect();
+        let partitions = map.partitions.iter().map(|p| (p.lower.clone(), p.group)).collect();
         Some(Self { cut: Arc::new(Cut { key, buckets: partitioning.key.hash_buckets, partitions }), columns })
     }
 
@@ -71,22 +71,22 @@ impl Layout {
     }
 }
 
-/// Deals each worker's pieces to streams, which run at the same time. The pieces of one stream are in key order.
-pub fn streams(workers: &[WorkerPieces], map: &PartitionMap) -> (Vec<Slot>, Vec<Target>, Vec<Vec<ScanPiece>>) {
+/// Deals each group's pieces to streams, which run at the same time. The pieces of one stream are in key order.
+pub fn streams(groups: &[GroupPieces], map: &PartitionMap) -> (Vec<Slot>, Vec<Target>, Vec<Vec<ScanPiece>>) {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let mut places = BTreeMap::new();
-    let mut counts: BTreeMap<WorkerId, usize> = BTreeMap::new();
+    let mut counts: BTreeMap<GroupId, usize> = BTreeMap::new();
     for partition in &map.partitions {
-        let count = counts.entry(partition.worker).or_default();
+        let count = counts.entry(partition.group).or_default();
         places.insert(partition.id, *count);
         *count += 1;
     }
     let mut dealt: BTreeMap<Slot, Vec<ScanPiece>> = BTreeMap::new();
-    for WorkerPieces { worker, pieces } in workers {
-        let count = counts.get(worker).copied().unwrap_or(1).min(cores).clamp(1, STREAMS_MAX);
+    for GroupPieces { group, pieces } in groups {
+        let count = counts.get(group).copied().unwrap_or(1).min(cores).clamp(1, STREAMS_MAX);
         for piece in pieces {
             let place = places.get(&piece.partition.id).copied().unwrap_or(0);
-            dealt.entry((*worker, place % count)).or_default().push(piece.clone());
+            dealt.entry((*group, place % count)).or_default().push(piece.clone());
         }
     }
     let (mut slots, mut targets, mut streams) = (Vec::new(), Vec::new(), Vec::new());

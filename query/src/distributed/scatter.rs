@@ -3,12 +3,11 @@
 //! Output partition i is output partition i of the fragment, run by the worker that owns what it reads. In one process the fragment and its
 //! batches pass without a copy; otherwise the fragment travels as bytes, encoded once.
 
-use std::any::Any;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use common::ids::WorkerId;
+use common::ids::GroupId;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -21,13 +20,13 @@ use datafusion::physical_plan::sort_pushdown::SortOrderPushdownResult;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
 use futures::{StreamExt, TryStreamExt};
-use rpc::worker_api::{FragmentPlan, FragmentRequest, PartitionRef};
+use rpc::worker_api::{Answer, FragmentPlan, FragmentRequest, LocalPlan, PartitionRef};
 
 use crate::access::paths::Route;
 use crate::context::StatementContext;
 use crate::distributed::codec;
 use crate::distributed::layout::{Layout, Slot, in_slots};
-use crate::errors::raise;
+use crate::errors::{raise, report};
 use crate::exec::batch_limits::limit_batches;
 use crate::exec::scan::ScanExec;
 use crate::exec::yielding::CheckpointExec;
@@ -37,26 +36,36 @@ use crate::read_log::ReadLog;
 /// Who runs one output partition.
 #[derive(Clone, Debug)]
 pub struct Target {
-    pub worker: WorkerId,
+    pub group: GroupId,
     /// The partitions that it reads.
     pub partitions: Vec<PartitionRef>,
 }
 
 impl Target {
     /// A worker and the partitions that it reads, each named once.
-    pub fn new(worker: WorkerId, partitions: impl Iterator<Item = PartitionRef>) -> Self {
+    pub fn new(group: GroupId, partitions: impl Iterator<Item = PartitionRef>) -> Self {
         let mut named: Vec<PartitionRef> = Vec::new();
         for partition in partitions {
             if !named.contains(&partition) {
                 named.push(partition);
             }
         }
-        Self { worker, partitions: named }
+        Self { group, partitions: named }
     }
 }
 
 /// A fragment in one process.
-pub(crate) struct LocalFragment(pub(crate) Arc<dyn ExecutionPlan>);
+pub(crate) struct LocalFragment {
+    pub(crate) running: Arc<dyn ExecutionPlan>,
+    /// As it would be sent.
+    planned: Arc<dyn ExecutionPlan>,
+}
+
+impl LocalPlan for LocalFragment {
+    fn encode(&self) -> Answer<Bytes> {
+        codec::encode(&self.planned).map_err(|error| report(&error))
+    }
+}
 
 /// Two fragments in the same streams.
 pub struct Beside {
@@ -177,7 +186,7 @@ fn note_reads(fragment: &Arc<dyn ExecutionPlan>, stream: usize, streams: usize, 
         let spec = scan.spec();
         let all = spec.streams.iter().enumerate().filter(|(at, _)| *at == stream || spec.streams.len() != streams);
         for piece in all.flat_map(|(_, pieces)| pieces).filter(|piece| target.partitions.contains(&piece.partition)) {
-            reads.add_piece(target.worker, spec, piece);
+            reads.add_piece(target.group, spec, piece);
         }
     }
     for child in fragment.children() {
@@ -280,19 +289,19 @@ impl ExecutionPlan for ScatterExec {
         if let Some(reads) = &statement.reads {
             note_reads(&self.fragment, partition, self.targets.len(), target, reads);
         }
-        let plan = if statement.directory.is_local(target.worker) {
-            FragmentPlan::Local(Arc::new(LocalFragment(self.local()?)) as Arc<dyn Any + Send + Sync>)
+        let plan = if statement.directory.is_local(target.group) {
+            FragmentPlan::Local(Arc::new(LocalFragment { running: self.local()?, planned: Arc::clone(&self.fragment) }))
         } else {
             FragmentPlan::Encoded(self.encoded()?)
         };
         let request = FragmentRequest {
-            context: statement.read.at_worker(target.worker),
+            context: statement.read.at_group(target.group),
             plan,
             output: u32::try_from(partition).unwrap_or(u32::MAX),
             settings: statement.settings.to_bytes().into(),
         };
-        let worker = statement.directory.worker(target.worker).map_err(raise)?;
-        let stream = futures::stream::once(async move { worker.fragment(request).await.map_err(raise) })
+        let leader = statement.directory.leader(target.group).map_err(raise)?;
+        let stream = futures::stream::once(async move { leader.fragment(request).await.map_err(raise) })
             .map_ok(|batches| batches.map_err(raise))
             .try_flatten();
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream.boxed())))

@@ -151,17 +151,17 @@ impl Lookup {
         }
         let calls = by_partition.into_iter().map(|(at, keys)| {
             let partition = &map.partitions[at];
-            let worker = self.statement.directory.worker(partition.worker);
+            let group = self.statement.directory.leader(partition.group);
             if let Some(reads) = &self.statement.reads {
-                keys.iter().for_each(|key| reads.add_key(partition.worker, partition_ref(partition), self.table.storage, key));
+                keys.iter().for_each(|key| reads.add_key(partition.group, partition_ref(partition), self.table.storage, key));
             }
             let request = GetRequest {
-                context: self.statement.read.at_worker(partition.worker),
+                context: self.statement.read.at_group(partition.group),
                 relation: self.table.storage,
                 partition: partition_ref(partition),
                 keys: keys.clone(),
             };
-            async move { Ok::<_, Report>((keys, worker?.get(request).await?)) }
+            async move { Ok::<_, Report>((keys, group?.get(request).await?)) }
         });
         let found = try_join_all(calls).await?;
         let rows = || found.iter().flat_map(|(_, rows)| rows).flatten();

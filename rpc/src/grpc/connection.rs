@@ -1,5 +1,6 @@
-//! Two connections to one node (calls, streams), so that batches do not stand before a small answer.
+//! The connections to one node: one for each [`Lane`], so that batches stand before no small answer, and nothing before a heartbeat.
 
+use common::ids::WorkerId;
 use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,28 +18,46 @@ use crate::error::{REFUSED, RpcError};
 use crate::grpc::calls::{Call, StreamCall};
 use crate::grpc::envelope::Envelope;
 use crate::grpc::{
-    CALL_PATH, CALLS_MAX, CONNECT_TIMEOUT, CONNECTION_WINDOW, KEPT_ERROR, MESSAGE_MAX, Membership, PING_INTERVAL, PING_TIMEOUT, PROTOCOL,
-    STREAM_PATH, STREAM_WINDOW, causes, root_cause,
+    CALL_PATH, CALLS_MAX, COMPATIBLE, CONNECT_TIMEOUT, CONNECTION_WINDOW, KEPT_ERROR, MESSAGE_MAX, Membership, PING_INTERVAL, PING_TIMEOUT,
+    PROTOCOL, STREAM_PATH, STREAM_WINDOW, causes, root_cause,
 };
 use crate::worker_api::Answer;
+
+/// Who is meant at an address, for messages.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Peer<'a> {
+    Worker(WorkerId),
+    Catalog,
+    Host,
+    Coordinator(&'a str),
+}
+
+/// Which connection a call takes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Lane {
+    Calls,
+    /// Streams, and large messages between replicas.
+    Bulk,
+    Raft,
+}
 
 /// Connections to one node, made when they are first used and again whenever they broke.
 #[derive(Clone, Debug)]
 pub(super) struct Connection {
-    pub(super) peer: String,
     pub(super) address: String,
     membership: Membership,
     /// Whether the node that answered last was not the one that was meant.
     met_stranger: Arc<AtomicBool>,
     calls: Channel,
-    streams: Channel,
+    bulk: Channel,
+    raft: Channel,
 }
 
 impl Connection {
-    pub(super) fn new(peer: String, address: &str, membership: &Membership) -> Result<Self, RpcError> {
+    pub(super) fn new(address: &str, membership: &Membership) -> Result<Self, RpcError> {
         let endpoint = membership
             .endpoint(address)
-            .map_err(|cause| RpcError::BadAddress { peer: peer.clone(), address: address.to_owned(), cause })?
+            .map_err(|cause| RpcError::BadAddress { address: address.to_owned(), cause })?
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
             .buffer_size(CALLS_MAX as usize)
@@ -48,16 +67,30 @@ impl Connection {
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW);
         Ok(Self {
-            peer,
             address: address.to_owned(),
             membership: membership.clone(),
             met_stranger: Arc::default(),
             calls: endpoint.connect_lazy(),
-            streams: endpoint.connect_lazy(),
+            bulk: endpoint.connect_lazy(),
+            raft: endpoint.connect_lazy(),
         })
     }
 
-    fn grpc(channel: &Channel) -> Grpc<Channel> {
+    fn name(&self, peer: Peer<'_>) -> String {
+        match peer {
+            Peer::Worker(id) => format!("worker {id}"),
+            Peer::Catalog => format!("the catalog at {}", self.address),
+            Peer::Host => format!("the node at {}", self.address),
+            Peer::Coordinator(name) => name.to_owned(),
+        }
+    }
+
+    fn grpc(&self, lane: Lane) -> Grpc<Channel> {
+        let channel = match lane {
+            Lane::Calls => &self.calls,
+            Lane::Bulk => &self.bulk,
+            Lane::Raft => &self.raft,
+        };
         Grpc::new(channel.clone()).max_decoding_message_size(MESSAGE_MAX).max_encoding_message_size(MESSAGE_MAX)
     }
 
@@ -71,31 +104,31 @@ impl Connection {
         }
     }
 
-    pub(super) async fn call<T: DeserializeOwned>(&self, call: &Call) -> Answer<T> {
+    pub(super) async fn call<T: DeserializeOwned>(&self, peer: Peer<'_>, lane: Lane, call: &Call) -> Answer<T> {
         let request = self.request(call)?;
         let answer = Self::connected(|| async {
-            let mut grpc = Self::grpc(&self.calls);
-            grpc.ready().await.map_err(|e| self.unreachable(&e))?;
+            let mut grpc = self.grpc(lane);
+            grpc.ready().await.map_err(|e| self.unreachable(peer, &e))?;
             let path = PathAndQuery::from_static(CALL_PATH);
             let answer = Box::pin(grpc.unary(Request::new(request.clone()), path, ProstCodec::<Envelope, Envelope>::default())).await;
-            answer.map_err(|status| self.failed(&status))
+            answer.map_err(|status| self.failed(peer, &status))
         });
-        self.accept(answer.await?.into_inner())?.open_value()
+        self.accept(peer, answer.await?.into_inner())?.open_value()
     }
 
-    pub(super) async fn stream(&self, call: &StreamCall) -> Answer<Streaming<Envelope>> {
+    pub(super) async fn stream(&self, peer: Peer<'_>, call: &StreamCall) -> Answer<Streaming<Envelope>> {
         let request = self.request(call)?;
         let answer = Self::connected(|| async {
-            let mut grpc = Self::grpc(&self.streams);
-            grpc.ready().await.map_err(|e| self.unreachable(&e))?;
+            let mut grpc = self.grpc(Lane::Bulk);
+            grpc.ready().await.map_err(|e| self.unreachable(peer, &e))?;
             let path = PathAndQuery::from_static(STREAM_PATH);
             let codec = ProstCodec::<Envelope, Envelope>::default();
             let answer = Box::pin(grpc.server_streaming(Request::new(request.clone()), path, codec)).await;
-            answer.map_err(|status| self.failed(&status))
+            answer.map_err(|status| self.failed(peer, &status))
         });
         let mut envelopes = answer.await?.into_inner();
-        match envelopes.message().await.map_err(|status| self.failed(&status))? {
-            Some(first) => self.accept(first)?.open()?,
+        match envelopes.message().await.map_err(|status| self.failed(peer, &status))? {
+            Some(first) => self.accept(peer, first)?.open()?,
             None => return Err(RpcError::Decode("a stream without a beginning".to_owned()).into()),
         };
         Ok(envelopes)
@@ -110,17 +143,17 @@ impl Connection {
     }
 
     /// The first envelope of an answer, if it comes from the node that was meant.
-    fn accept(&self, answer: Envelope) -> Answer<Envelope> {
+    fn accept(&self, peer: Peer<'_>, answer: Envelope) -> Answer<Envelope> {
         let refusal = self.refusal(&answer);
         self.met_stranger.store(refusal.is_some(), Ordering::Relaxed);
         match refusal {
-            Some(cause) => Err(RpcError::Refused { peer: self.peer.clone(), cause }.into()),
+            Some(cause) => Err(RpcError::Refused { peer: self.name(peer), cause }.into()),
             None => Ok(answer),
         }
     }
 
     fn refusal(&self, answer: &Envelope) -> Option<String> {
-        if answer.protocol() != PROTOCOL {
+        if !COMPATIBLE.contains(&answer.protocol()) {
             return Some(format!(
                 "the node at {} speaks protocol version {}, this one version {PROTOCOL}",
                 self.address,
@@ -136,12 +169,12 @@ impl Connection {
         answer.report().filter(|report| report.sqlstate == REFUSED).map(|report| format!("the node at {} {}", self.address, report.message))
     }
 
-    fn unreachable(&self, error: &(dyn Error + 'static)) -> Report {
-        RpcError::NotConnected { peer: self.peer.clone(), cause: root_cause(error) }.into()
+    fn unreachable(&self, peer: Peer<'_>, error: &(dyn Error + 'static)) -> Report {
+        RpcError::NotConnected { peer: self.name(peer), cause: root_cause(error) }.into()
     }
 
-    pub(super) fn failed(&self, status: &Status) -> Report {
-        let (peer, cause) = (self.peer.clone(), status_cause(status));
+    pub(super) fn failed(&self, peer: Peer<'_>, status: &Status) -> Report {
+        let (peer, cause) = (self.name(peer), status_cause(status));
         match status.code() {
             Code::OutOfRange | Code::ResourceExhausted => {
                 Report::new(common::sqlstate::SqlState::PROGRAM_LIMIT_EXCEEDED, format!("message between nodes is too large: {cause}"))

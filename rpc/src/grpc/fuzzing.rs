@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use prost::Message;
 
+use crate::calls::{CatalogReply, WorkerReply};
 use crate::catalog_api::CatalogUpdate;
 use crate::grpc::calls::{Call, StreamCall};
 use crate::grpc::envelope::Envelope;
-use crate::worker_api::{CommitResponse, RangeResponse};
 
 /// Decodes the bytes as an envelope, and as the body of each kind of request and of some answers.
 pub fn envelope(bytes: &[u8]) {
@@ -16,7 +16,7 @@ pub fn envelope(bytes: &[u8]) {
         _ = envelope.clone().open_value::<Call>();
         _ = envelope.clone().open_value::<StreamCall>();
         _ = envelope.clone().open_value::<CatalogUpdate>();
-        _ = envelope.clone().open_value::<CommitResponse>();
-        _ = envelope.open_value::<RangeResponse>();
+        _ = envelope.clone().open_value::<CatalogReply>();
+        _ = envelope.open_value::<WorkerReply>();
     }
 }

@@ -3,11 +3,11 @@
 use std::convert::Infallible;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
 use common::error::Report;
-use common::ids::WorkerId;
+use common::ids::GroupId;
 use futures::{Stream, StreamExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -20,24 +20,23 @@ use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
 
-use crate::catalog_api::CatalogApi;
 use crate::coordinator_api::CoordinatorApi;
 use crate::error::RpcError;
-use crate::grpc::calls::{Call, CatalogCall, CoordinatorCall, StreamCall, WorkerCall};
+use crate::grpc::calls::{Call, CoordinatorCall, StreamCall};
 use crate::grpc::envelope::Envelope;
 use crate::grpc::{
-    CALL_PATH, CALLS_MAX, CANCELLED_MAX, CONNECTION_WINDOW, MESSAGE_MAX, Membership, PING_INTERVAL, PING_TIMEOUT, PROTOCOL, SERVICE,
-    STOP_CLOSE, STOP_GRACE, STREAM_PATH, STREAM_WINDOW, batches,
+    CALL_PATH, CALLS_MAX, CANCELLED_MAX, COMPATIBLE, CONNECTION_WINDOW, MESSAGE_MAX, Membership, PING_INTERVAL, PING_TIMEOUT, PROTOCOL,
+    SERVICE, STOP_CLOSE, STOP_GRACE, STREAM_PATH, STREAM_WINDOW, batches,
 };
-use crate::identity::CatalogPosition;
-use crate::worker_api::{Answer, WorkerApi};
+use crate::host_api::HostApi;
+use crate::worker_api::Answer;
 
-/// The parts of a node that others may call, each with the id or name that calls must be addressed to.
+/// The parts of a node that others may call.
 #[derive(Clone, Default)]
 pub struct Served {
-    pub worker: Option<(WorkerId, Arc<dyn WorkerApi>)>,
-    pub catalog: Option<Arc<dyn CatalogApi>>,
-    pub coordinator: Option<(String, Arc<dyn CoordinatorApi>)>,
+    pub host: Option<Arc<dyn HostApi>>,
+    /// With the name that calls must be addressed to. It may start after the host.
+    pub coordinator: Arc<OnceLock<(String, Arc<dyn CoordinatorApi>)>>,
 }
 
 /// Serves calls of other nodes until `stop`; then no new ones are taken, watches end, and running calls have a short time to end.
@@ -81,50 +80,47 @@ struct Node {
 type EnvelopeStream = Pin<Box<dyn Stream<Item = Result<Envelope, Status>> + Send>>;
 
 impl Node {
-    /// The request, if it comes from a node of this version and cluster. One that has no cluster yet may call the catalog.
-    fn admit<T: DeserializeOwned>(&self, request: Envelope) -> Answer<T> {
-        if request.protocol() != PROTOCOL {
+    /// The request, if it comes from a node of a compatible version and of this cluster. One that has no cluster yet may look for the catalog.
+    fn admit<T: DeserializeOwned>(&self, request: Envelope, is_for_catalog: impl FnOnce(&T) -> bool) -> Answer<T> {
+        if !COMPATIBLE.contains(&request.protocol()) {
             let message = format!("the called node speaks protocol version {PROTOCOL}, not version {}", request.protocol());
             return Err(RpcError::Misaddressed(message).into());
         }
-        let is_joining = request.cluster().is_none() && self.served.catalog.is_some();
-        if request.cluster() != self.membership.cluster() && !is_joining {
-            return Err(self.misaddressed("a node of the caller's cluster"));
+        let stranger = || RpcError::Misaddressed("is not a node of the caller's cluster".to_owned()).into();
+        match request.cluster() {
+            cluster if cluster == self.membership.cluster() => request.open_value(),
+            Some(_) => Err(stranger()),
+            None => request.open_value().ok().filter(is_for_catalog).ok_or_else(stranger),
         }
-        request.open_value()
     }
 
     fn misaddressed(&self, meant: impl std::fmt::Display) -> Report {
-        let Served { worker, catalog, coordinator } = &self.served;
-        let worker = worker.as_ref().map(|(id, _)| format!("worker {id}"));
-        let catalog = catalog.as_ref().map(|_| "the catalog".to_owned());
-        let roles: Vec<String> = worker.into_iter().chain(catalog).chain(coordinator.as_ref().map(|(name, _)| name.clone())).collect();
-        RpcError::Misaddressed(format!("is {}, not {meant}", roles.join(" and "))).into()
+        let own = self.served.coordinator.get().map_or("without a coordinator", |(name, _)| name);
+        RpcError::Misaddressed(format!("is {own}, not {meant}")).into()
     }
 
-    fn worker(&self, to: WorkerId) -> Answer<&dyn WorkerApi> {
-        let worker = self.served.worker.as_ref().filter(|(id, _)| *id == to);
-        worker.map(|(_, worker)| worker.as_ref()).ok_or_else(|| self.misaddressed(format_args!("worker {to}")))
-    }
-
-    fn catalog(&self, seen: Option<CatalogPosition>) -> Answer<&dyn CatalogApi> {
-        let catalog = self.served.catalog.as_deref().ok_or_else(|| self.misaddressed("the catalog"))?;
-        seen.map_or(Ok(()), |seen| catalog.verify_position(seen))?;
-        Ok(catalog)
+    fn host(&self, meant: impl std::fmt::Display) -> Answer<&dyn HostApi> {
+        self.served.host.as_deref().ok_or_else(|| self.misaddressed(meant))
     }
 
     fn coordinator(&self, to: &str) -> Answer<&dyn CoordinatorApi> {
-        let coordinator = self.served.coordinator.as_ref().filter(|(name, _)| name == to);
+        let coordinator = self.served.coordinator.get().filter(|(name, _)| name == to);
         coordinator.map(|(_, coordinator)| coordinator.as_ref()).ok_or_else(|| self.misaddressed(to))
     }
 
     async fn call(&self, request: Envelope) -> Envelope {
         let carried_out = async {
-            match self.admit(request)? {
-                Call::Worker { to, call } => Ok(call_worker(self.worker(to)?, call).await),
-                Call::Catalog { seen, call } => Ok(call_catalog(self.catalog(seen)?, call).await),
-                Call::Coordinator { to, call } => Ok(call_coordinator(self.coordinator(&to)?, call).await),
-            }
+            Ok(match self.admit(request, |call| matches!(call, Call::Catalog { .. } | Call::AwaitLeader(GroupId::CATALOG)))? {
+                Call::Worker { to, call } => {
+                    let host = self.host(format_args!("worker {}", to.worker))?;
+                    answered(host.call(to, call).await)
+                }
+                Call::Catalog { context, call } => answered(self.host("the catalog")?.call_catalog(context, call).await),
+                Call::AwaitLeader(group) => answered(self.host("a worker")?.await_leader(group).await),
+                Call::Replicas(worker) => answered(self.host("a worker")?.replicas(worker).await),
+                Call::Deliver(message) => answered(self.host("a worker")?.deliver(message).await),
+                Call::Coordinator { to, call } => call_coordinator(self.coordinator(&to)?, call).await,
+            })
         };
         let answer = self.closed.run_until_cancelled(Box::pin(carried_out)).await;
         let answer = answer.unwrap_or_else(|| Err(RpcError::Stopping.into())).unwrap_or_else(|report: Report| Envelope::error(&report));
@@ -140,13 +136,14 @@ impl Node {
     }
 
     async fn open_stream(&self, request: Envelope) -> Answer<EnvelopeStream> {
-        match self.admit(request)? {
+        match self.admit(request, |call| matches!(call, StreamCall::Watch(_)))? {
             StreamCall::Fragment { to, fragment } => {
-                let batches = self.worker(to)?.fragment(fragment.into_request()).await?;
+                let host = self.host(format_args!("worker {}", to.worker))?;
+                let batches = host.fragment(to, fragment.into_request()).await?;
                 Ok(until(batches::encode(batches), self.closed.clone()))
             }
-            StreamCall::Watch { seen } => {
-                let updates = self.catalog(seen)?.watch().await?.map(answered);
+            StreamCall::Watch(context) => {
+                let updates = self.host("the catalog")?.watch_catalog(context).await?.map(answered);
                 Ok(until(futures::stream::iter([Envelope::default()]).chain(updates), self.stop.clone()))
             }
         }
@@ -162,53 +159,6 @@ fn until(stream: impl Stream<Item = Envelope> + Send + 'static, token: Cancellat
 
 fn answered<T: Serialize>(answer: Answer<T>) -> Envelope {
     Envelope::answer(answer)
-}
-
-async fn call_worker(worker: &dyn WorkerApi, call: WorkerCall) -> Envelope {
-    match call {
-        WorkerCall::Get(request) => answered(worker.get(request).await),
-        WorkerCall::Range(request) => answered(worker.range(request).await),
-        WorkerCall::Lock(request) => answered(worker.lock(request).await),
-        WorkerCall::LockTable(request) => answered(worker.lock_table(request).await),
-        WorkerCall::AdvisoryLock(key, mode, wait) => answered(worker.advisory_lock(key, mode, wait).await),
-        WorkerCall::AdvisoryUnlock(session, key, keep) => answered(worker.advisory_unlock(session, key, keep).await),
-        WorkerCall::KeepSessions(sessions) => answered(worker.keep_sessions(sessions).await),
-        WorkerCall::EndSession(session) => answered(worker.end_session(session).await),
-        WorkerCall::LockWaits => answered(worker.lock_waits().await),
-        WorkerCall::HeldLocks => answered(worker.held_locks().await),
-        WorkerCall::EndWait(ticket, why) => answered(worker.end_wait(ticket, why).await),
-        WorkerCall::CancelWaits(session) => answered(worker.cancel_waits(session).await),
-        WorkerCall::Write(request) => answered(worker.write(request).await),
-        WorkerCall::Undo(request) => answered(worker.undo(request).await),
-        WorkerCall::Commit(request) => answered(worker.commit(request).await),
-        WorkerCall::Prepare(request) => answered(worker.prepare(request).await),
-        WorkerCall::Decide(transaction, outcome) => answered(worker.decide(transaction, outcome).await),
-        WorkerCall::VoteOf(transaction) => answered(worker.vote_of(transaction).await),
-        WorkerCall::KeepAlive(transactions) => answered(worker.keep_alive(transactions).await),
-        WorkerCall::IndexFeed(request) => answered(worker.index_feed(request).await),
-        WorkerCall::IndexFresh { version, index, storage, at, wait_ms } => {
-            answered(worker.index_fresh(version, index, storage, at, wait_ms).await)
-        }
-        WorkerCall::IndexLag => answered(worker.index_lag().await),
-        WorkerCall::BuildIndex(version, index) => answered(worker.build_index(version, index).await),
-        WorkerCall::Sizes(partitions) => answered(worker.sizes(partitions).await),
-        WorkerCall::Maintain(task) => answered(worker.maintain(task).await),
-    }
-}
-
-async fn call_catalog(catalog: &dyn CatalogApi, call: CatalogCall) -> Envelope {
-    match call {
-        CatalogCall::Propose(base, changes) => answered(catalog.propose(base, changes).await),
-        CatalogCall::Timestamps(count) => answered(catalog.timestamps(count).await),
-        CatalogCall::AllocateIds(count) => answered(catalog.allocate_ids(count).await),
-        CatalogCall::AllocateSessionNumbers(count) => answered(catalog.allocate_session_numbers(count).await),
-        CatalogCall::Sequence(sequence, call) => answered(catalog.sequence(sequence, call).await),
-        CatalogCall::Register(request) => answered(catalog.register(request).await),
-        CatalogCall::Heartbeat(heartbeat) => answered(catalog.heartbeat(heartbeat).await),
-        CatalogCall::CoordinatorAlive(name, address) => answered(catalog.coordinator_alive(name, address).await),
-        CatalogCall::VotesDecided(worker, up_to) => answered(catalog.votes_decided(worker, up_to).await),
-        CatalogCall::OldestSnapshot(node, oldest) => answered(catalog.oldest_snapshot(node, oldest).await),
-    }
 }
 
 async fn call_coordinator(coordinator: &dyn CoordinatorApi, call: CoordinatorCall) -> Envelope {

@@ -358,7 +358,7 @@ impl CatalogApi for FakeCatalog {
 
     async fn register(&self, request: RegisterRequest) -> Answer<Registration> {
         self.note(format!("register {}", request.address));
-        Ok(Registration { id: WorkerId(4 + request.groups), cluster: CLUSTER, run: RunId(2), position: POSITION })
+        Ok(Registration { id: WorkerId(4 + request.shards), cluster: CLUSTER, run: RunId(2), position: POSITION })
     }
 
     async fn heartbeat(&self, Heartbeat { worker, .. }: Heartbeat) -> Answer<()> {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::ids::{
-    CatalogVersion, Epoch, GroupId, LogPosition, Oid, OwnWrites, PartitionId, RelationId, Timestamp, TransactionId, WorkerId,
+    CatalogVersion, Epoch, LogPosition, Oid, OwnWrites, PartitionId, RelationId, ShardId, Timestamp, TransactionId, WorkerId,
 };
 use common::sqlstate::SqlState;
 use fakes::{FakeCatalog, FakeCoordinator, FakeWorker, batch, failure, lock_waiter};
@@ -78,7 +78,7 @@ impl Node {
     }
 }
 
-const PARTITION: PartitionRef = PartitionRef { id: PartitionId(7), epoch: Epoch(2), group: GroupId(1) };
+const PARTITION: PartitionRef = PartitionRef { id: PartitionId(7), epoch: Epoch(2), shard: ShardId(1) };
 const CONTEXT: ReadContext = ReadContext {
     catalog_version: CatalogVersion(5),
     at: ReadAt::Snapshot(Timestamp(99)),
@@ -246,7 +246,7 @@ async fn writes_cross_the_network() {
     worker.assert_last(&vec![transaction, TransactionId(78)]);
 
     let change = IndexFeedChange { partition: PARTITION, at: Timestamp(6), key: Bytes::from_static(b"k"), value: None };
-    let source = (WorkerId(1), GroupId(2));
+    let source = (WorkerId(1), ShardId(2));
     let (after, up_to) = (Timestamp(5), Timestamp(6));
     let feed = IndexFeedRequest {
         catalog_version,
@@ -283,7 +283,7 @@ async fn the_catalog_answers_over_the_network() {
         seen: None,
         log_end: LogPosition(0),
         address: "there:1".to_owned(),
-        groups: 2,
+        shards: 2,
         last_timestamp: Timestamp(40),
     };
     assert_eq!(client.register(request).await.unwrap().id, WorkerId(6));

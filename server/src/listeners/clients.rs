@@ -41,6 +41,11 @@ impl Clients {
         Ok(Self { address, listeners: Listeners { tcp, unix, access }, socket_files, reload, first_password })
     }
 
+    /// Whether it sets the first superuser's password.
+    pub(crate) fn has_first_password(&self) -> bool {
+        self.first_password.is_some()
+    }
+
     /// Where it really is.
     pub(crate) fn address(&self) -> SocketAddr {
         self.address

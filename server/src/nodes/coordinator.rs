@@ -1,10 +1,11 @@
-//! `partita coordinator`.
+//! `partita coordinator`, and the coordinator of `partita node`.
 
 use std::sync::Arc;
 
+use cluster::View;
 use coordinator::dispatcher::Dispatcher;
 use rpc::coordinator_api::CoordinatorApi;
-use rpc::grpc::Served;
+use rpc::grpc::{GrpcTransport, Served};
 use tokio_util::sync::CancellationToken;
 use txn::coordinator::CoordinatorOptions;
 
@@ -13,32 +14,37 @@ use crate::error::ServerError;
 use crate::listeners::clients::Clients;
 use crate::{listeners, nodes};
 
-pub(crate) async fn run(settings: CoordinatorSettings, stop: CancellationToken) -> Result<(), ServerError> {
-    let membership = nodes::membership(settings.cluster_tls.as_deref())?;
-    let clients = Clients::bind(&settings.client).await?;
-    let nodes_port = listeners::bind(&settings.rpc).await?;
-    let address = listeners::advertised(nodes_port.address, settings.advertise.as_deref())?;
+pub(crate) async fn run(CoordinatorSettings { network, client }: CoordinatorSettings, stop: CancellationToken) -> Result<(), ServerError> {
+    let membership = nodes::membership(network.cluster_tls.as_deref())?;
+    let clients = Clients::bind(&client).await?;
+    let nodes_port = listeners::bind(&network.rpc).await?;
+    let address = listeners::advertised(nodes_port.address, network.advertise.as_deref())?;
     // A coordinator has no data directory. Its address is its own, and the next one there clears what a crash has left.
     let spill = std::env::temp_dir().join(format!("partita-spill-{}-{}", rustix::process::geteuid().as_raw(), clients.address()));
-    nodes::limit_statements(settings.client.memory_bytes_max, 0, &spill)?;
+    nodes::limit_statements(client.memory_bytes_max, 0, &spill)?;
     let beside = CancellationToken::new();
     let _stop_beside = beside.clone().drop_guard();
-    let Some(nodes::Joined { catalog, cache, directory }) = nodes::join(&settings.join, &membership, &stop, &beside).await? else {
-        return Ok(());
-    };
-    let options = CoordinatorOptions { address, ..options(&settings.client) };
-    let dispatcher = Dispatcher::new(options, catalog, Arc::clone(&cache), directory, nodes::clock())
-        .map_err(ServerError::part("cannot start the coordinator"))?;
-    let coordinator = &dispatcher.coordinator;
-    let api = Arc::clone(coordinator) as Arc<dyn CoordinatorApi>;
-    let served = Served { coordinator: Some((coordinator.options.name.clone(), api)), ..Served::default() };
+    let joining = View::join(Arc::new(GrpcTransport::new(membership.clone())), membership.clone(), network.join, network.zone, beside);
+    let Some(view) = stop.run_until_cancelled(joining).await else { return Ok(()) };
+    let view = view.map_err(ServerError::part("cannot join the cluster"))?;
+    let (served, psql) = (Served::default(), listeners::psql(clients.address()));
+    let dispatcher = dispatcher(&client, address, &view, &served)?;
     common::tasks::spawn("rpc", rpc::grpc::serve(nodes_port.listener, served, membership, stop.clone()));
-    let psql = listeners::psql(clients.address());
     let serving = clients.serve(dispatcher, stop.clone()).await?;
     listeners::say_ready(&format!("partita coordinator is ready: {psql}"));
-    let served = nodes::while_following(&cache, &stop, nodes::served(&stop, "the coordinator", serving)).await;
+    let served = nodes::unless_failed(view.cache.failed(), &stop, nodes::served(&stop, "the coordinator", serving)).await;
     _ = std::fs::remove_dir_all(spill);
     served
+}
+
+/// A coordinator that other nodes reach at `address`, through `served`.
+pub(super) fn dispatcher(settings: &ClientSettings, address: String, view: &View, served: &Served) -> Result<Arc<Dispatcher>, ServerError> {
+    let (options, directory) = (CoordinatorOptions { address, ..options(settings) }, Arc::clone(&view.directory));
+    let dispatcher = Dispatcher::new(options, view.catalog(), Arc::clone(&view.cache), directory, nodes::clock())
+        .map_err(ServerError::part("cannot start the coordinator"))?;
+    let coordinator = &dispatcher.coordinator;
+    _ = served.coordinator.set((coordinator.options.name.clone(), Arc::clone(coordinator) as Arc<dyn CoordinatorApi>));
+    Ok(dispatcher)
 }
 
 /// The name tells coordinators apart in the whole cluster, and need not outlive the process, as nothing of a coordinator does.

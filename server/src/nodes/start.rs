@@ -1,15 +1,18 @@
 //! `partita start`: all parts in one process, calling each other directly.
 
+use common::clock::Clock;
 use std::sync::Arc;
 
 use catalog::client::CatalogCache;
-use catalog::service::holds_partitions;
+use catalog::objects::ClusterSettings;
+use catalog::service::CatalogService;
 use coordinator::dispatcher::Dispatcher;
 use rpc::catalog_api::CatalogApi;
-use rpc::directory::{DynamicDirectory, WorkerDirectory};
+use rpc::directory::{LocalDirectory, WorkerDirectory};
 use rpc::worker_api::WorkerApi;
+use storage::EngineOptions;
 use tokio_util::sync::CancellationToken;
-use worker::Worker;
+use worker::{Environment, Worker};
 
 use crate::config::StartSettings;
 use crate::data_directory::{DataDirectory, Kind};
@@ -21,35 +24,29 @@ pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Res
     let clients = Clients::bind(&settings.client).await?;
     let data = DataDirectory::claim(&settings.data, Kind::Start)?;
     let count = data.workers(settings.workers)?;
-    let storage = |number| nodes::storage_options(data.worker(number), settings.groups, settings.client.memory_bytes_max, count);
+    let share = nodes::storage_memory(settings.client.memory_bytes_max) / count as usize;
+    let storage = |number| EngineOptions { shards: settings.groups, ..EngineOptions::new(data.worker(number)) }.within(share);
     nodes::limit_statements(settings.client.memory_bytes_max, storage(1).memory_bytes_max() * count as usize, &data.part("spill"))?;
     let clock = nodes::clock();
-    let service = nodes::open_catalog(&data, Arc::clone(&clock))?;
-    let state = service.state();
-    for worker in state.workers().filter(|worker| holds_partitions(&state, worker.id)) {
-        data.require(&data.worker(worker.id.0))?;
-    }
-    drop(state);
+    let service = open_catalog(&data, Arc::clone(&clock))?;
     let catalog = Arc::clone(&service) as Arc<dyn CatalogApi>;
     let beside = CancellationToken::new();
     let _stop_beside = beside.clone().drop_guard();
     common::tasks::spawn("watch_workers", Arc::clone(&service).watch_workers(beside.clone()));
     let cache = CatalogCache::beside(&service, beside.clone());
-    let directory = Arc::new(DynamicDirectory::default());
-    nodes::follow_workers(&cache, &directory, beside.clone());
+    let directory = Arc::new(LocalDirectory::default());
 
     let shared: Arc<dyn WorkerDirectory> = Arc::clone(&directory) as _;
+    let environment =
+        Environment { catalog: Arc::clone(&catalog), cache: Arc::clone(&cache), directory: Arc::clone(&shared), clock: Arc::clone(&clock) };
     let options = super::coordinator::options(&settings.client);
     let dispatcher = Dispatcher::new(options, Arc::clone(&catalog), Arc::clone(&cache), shared, Arc::clone(&clock))
         .map_err(ServerError::part("cannot start the coordinator"))?;
     let mut workers = Workers(Vec::new());
     for number in 1..=count {
-        let shared: Arc<dyn WorkerDirectory> = Arc::clone(&directory) as _;
-        match Box::pin(Worker::open(storage(number), String::new(), Arc::clone(&catalog), Arc::clone(&cache), shared, Arc::clone(&clock)))
-            .await
-        {
+        match Box::pin(Worker::open(storage(number), String::new(), environment.clone())).await {
             Ok(worker) => {
-                directory.set_local(worker.id(), Arc::clone(&worker) as Arc<dyn WorkerApi>);
+                directory.set(worker.group(), Arc::clone(&worker) as Arc<dyn WorkerApi>);
                 workers.0.push(worker);
             }
             Err(report) => {
@@ -63,7 +60,7 @@ pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Res
 
     // The first statement finds the workers in its catalog.
     let mut versions = cache.subscribe();
-    while !workers.0.iter().all(|worker| cache.current().worker(worker.id()).is_some()) {
+    while !workers.0.iter().all(|worker| cache.current().group(worker.group()).is_some()) {
         if versions.changed().await.is_err() {
             break;
         }
@@ -72,10 +69,25 @@ pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Res
     let psql = listeners::psql(clients.address());
     let serving = clients.serve(dispatcher, stop.clone()).await?;
     listeners::say_ready(&format!("partita is ready: {psql}"));
-    let served = nodes::while_following(&cache, &stop, nodes::served(&stop, "the coordinator", serving)).await;
+    let served = nodes::unless_failed(cache.failed(), &stop, nodes::served(&stop, "the coordinator", serving)).await;
     workers.shut_down().await;
     service.shut_down();
     served
+}
+
+/// Opens the catalog, and makes sure that the directories of the workers with partitions are there.
+fn open_catalog(data: &DataDirectory, clock: Arc<dyn Clock>) -> Result<Arc<CatalogService>, ServerError> {
+    let failed = || ServerError::part("cannot open the catalog");
+    let (store, stored) = nodes::open_catalog(data).map_err(failed())?;
+    let service = CatalogService::over(Arc::new(store), stored, clock);
+    if !data.is_complete() {
+        service.initialize(ClusterSettings::REPLICAS).map_err(|error| failed()(error.into()))?;
+    }
+    let state = service.state();
+    for group in state.groups().filter(|group| state.partitions_on(group.id) > 0) {
+        data.require(&data.worker(group.id.0))?;
+    }
+    Ok(service)
 }
 
 struct Workers(Vec<Arc<Worker>>);

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use common::ids::GroupId;
+use common::ids::ShardId;
 use redb::Builder;
 
 use super::header::{self, Owner};
@@ -37,16 +37,16 @@ impl BaseFiles {
         Self { disk, directory, id, page_bytes: INSPECTION_CACHE_BYTES, columns }
     }
 
-    /// The file of a group.
-    pub(crate) fn path(&self, group: GroupId) -> Arc<Path> {
-        self.directory.join(format!("{group}.redb")).into()
+    /// The file of a shard.
+    pub(crate) fn path(&self, shard: ShardId) -> Arc<Path> {
+        self.directory.join(format!("{shard}.redb")).into()
     }
 
-    /// The groups that have a file.
-    pub(crate) fn list(&self) -> Result<Vec<GroupId>, StorageError> {
+    /// The shards that have a file.
+    pub(crate) fn list(&self) -> Result<Vec<ShardId>, StorageError> {
         let names = directory::list(&*self.disk, &self.directory)?;
-        let group = |name: &String| name.strip_suffix(".redb")?.parse().ok().map(GroupId).filter(|group| *name == format!("{group}.redb"));
-        Ok(names.iter().filter_map(group).collect())
+        let shard = |name: &String| name.strip_suffix(".redb")?.parse().ok().map(ShardId).filter(|shard| *name == format!("{shard}.redb"));
+        Ok(names.iter().filter_map(shard).collect())
     }
 
     /// Removes what an interrupted [`Self::write`] has left.
@@ -62,62 +62,62 @@ impl BaseFiles {
         directory::sync(&*self.disk, &self.directory)
     }
 
-    pub(crate) fn is_format_1(&self, group: GroupId) -> Result<bool, StorageError> {
-        header::is_format_1(&*self.file(group)?, &self.path(group))
+    pub(crate) fn is_format_1(&self, shard: ShardId) -> Result<bool, StorageError> {
+        header::is_format_1(&*self.file(shard)?, &self.path(shard))
     }
 
-    /// Opens the file of a group, whose sequence number must be `sequence_min` at least.
-    pub(crate) fn open(&self, group: GroupId, sequence_min: u64) -> Result<Base, StorageError> {
-        let file = self.page_file(self.file(group)?, group, sequence_min)?;
+    /// Opens the file of a shard, whose sequence number must be `sequence_min` at least.
+    pub(crate) fn open(&self, shard: ShardId, sequence_min: u64) -> Result<Base, StorageError> {
+        let file = self.page_file(self.file(shard)?, shard, sequence_min)?;
         // An earlier process may have left its last commit only in the system's cache.
         file.sync();
         let verify = file.may_have_lost_header();
-        Ok(Base::new(group, Instance::open(file, self.page_bytes, verify)?, &self.columns))
+        Ok(Base::new(shard, Instance::open(file, self.page_bytes, verify)?, &self.columns))
     }
 
     /// Opens the file of a base again, as of its last durable commit. It needs no descriptor.
     pub(crate) fn reopen(&self, base: &mut Base) -> Result<(), StorageError> {
         let old = &base.instance.file;
         old.detach();
-        let file = self.page_file(Arc::clone(&old.file), base.group, old.sequence())?;
+        let file = self.page_file(Arc::clone(&old.file), base.shard, old.sequence())?;
         base.supersede(Instance::open(file, self.page_bytes, false)?);
         Ok(())
     }
 
     /// Opens a file without changing it, and verifies every page that is in use, also against the checksums in redb's trees. `sequence_min` is `None`
     /// for a file of format 1.
-    pub(crate) fn inspect(&self, group: GroupId, sequence_min: Option<u64>) -> Result<Base, StorageError> {
+    pub(crate) fn inspect(&self, shard: ShardId, sequence_min: Option<u64>) -> Result<Base, StorageError> {
         let file = match sequence_min {
-            Some(sequence_min) => self.page_file(self.file(group)?, group, sequence_min)?,
-            None => PageFile::open_plain(self.file(group)?, self.path(group), self.owner(group))?,
+            Some(sequence_min) => self.page_file(self.file(shard)?, shard, sequence_min)?,
+            None => PageFile::open_plain(self.file(shard)?, self.path(shard), self.owner(shard))?,
         };
         file.detach();
-        Ok(Base::new(group, Instance::open(file, INSPECTION_CACHE_BYTES, true)?, &self.columns))
+        Ok(Base::new(shard, Instance::open(file, INSPECTION_CACHE_BYTES, true)?, &self.columns))
     }
 
     /// Returns the disk space of the pages that the last commit does not use. The base was just reopened, and has no reader of an older state.
     pub(crate) fn punch_free_pages(&self, base: &Base) -> Result<(), StorageError> {
-        let file = self.page_file(Arc::clone(&base.instance.file.file), base.group, 0)?.traced();
+        let file = self.page_file(Arc::clone(&base.instance.file.file), base.shard, 0)?.traced();
         file.check_holes()?;
         file.detach();
         Instance::open(file, INSPECTION_CACHE_BYTES, true)?.file.punch_unvisited()
     }
 
-    /// Writes a new file for a group, under another name until `fill` has committed. It takes the place of `old`, and continues its sequence numbers.
+    /// Writes a new file for a shard, under another name until `fill` has committed. It takes the place of `old`, and continues its sequence numbers.
     /// The name is durable after [`Self::sync`].
     pub(crate) fn write(
         &self,
-        group: GroupId,
+        shard: ShardId,
         old: Option<&Base>,
         fill: impl FnOnce(&Base) -> Result<(), StorageError>,
     ) -> Result<Base, StorageError> {
-        let path = self.path(group);
+        let path = self.path(shard);
         let new = path.with_extension("redb.new");
         let file = self.disk.create(&new).map_err(StorageError::io("create", &new))?;
         let sequence = old.map_or(0, |old| old.instance.file.sequence());
         let write = || {
-            let file = PageFile::create(file, Arc::clone(&path), self.owner(group), sequence);
-            let base = Base::new(group, Instance::open(file, self.page_bytes, false)?, &self.columns);
+            let file = PageFile::create(file, Arc::clone(&path), self.owner(shard), sequence);
+            let base = Base::new(shard, Instance::open(file, self.page_bytes, false)?, &self.columns);
             fill(&base)?;
             self.disk.rename(&new, &path).map_err(StorageError::io("rename", &new))?;
             Ok(base)
@@ -125,17 +125,17 @@ impl BaseFiles {
         write().inspect_err(|_| directory::discard(&*self.disk, &new))
     }
 
-    fn owner(&self, group: GroupId) -> Owner {
-        Owner { directory: self.id, group }
+    fn owner(&self, shard: ShardId) -> Owner {
+        Owner { directory: self.id, shard }
     }
 
-    fn file(&self, group: GroupId) -> Result<Arc<dyn DiskFile>, StorageError> {
-        let path = self.path(group);
+    fn file(&self, shard: ShardId) -> Result<Arc<dyn DiskFile>, StorageError> {
+        let path = self.path(shard);
         self.disk.open(&path).map_err(StorageError::required("open", &path))
     }
 
-    fn page_file(&self, file: Arc<dyn DiskFile>, group: GroupId, sequence_min: u64) -> Result<PageFile, StorageError> {
-        let file = PageFile::open(file, self.path(group), self.owner(group))?;
+    fn page_file(&self, file: Arc<dyn DiskFile>, shard: ShardId, sequence_min: u64) -> Result<PageFile, StorageError> {
+        let file = PageFile::open(file, self.path(shard), self.owner(shard))?;
         if file.sequence() < sequence_min {
             let what = format!("its sequence number is {}, but a checkpoint has seen {sequence_min}", file.sequence());
             return Err(StorageError::outdated(&file.path, what));

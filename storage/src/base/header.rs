@@ -9,7 +9,7 @@
 //! | 4 | magic, `PBS\x02` |
 //! | 4 | CRC-32 of the rest |
 //! | 8 | the directory's identity |
-//! | 8 | group |
+//! | 8 | shard |
 //! | 8 | sequence number |
 //! | 8 | length of the file as redb sees it |
 //! | 8 | length that the real file has at least |
@@ -17,7 +17,7 @@
 
 use std::path::Path;
 
-use common::ids::GroupId;
+use common::ids::ShardId;
 
 use super::page_file::PAGE;
 use crate::directory::{decode_record, encode_record};
@@ -39,7 +39,7 @@ const NUMBER_MAX: u64 = 1 << 60;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Owner {
     pub(crate) directory: u64,
-    pub(crate) group: GroupId,
+    pub(crate) shard: ShardId,
 }
 
 /// One copy.
@@ -62,12 +62,12 @@ pub(super) struct Found {
 
 impl Header {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        encode_record(MAGIC, &[self.owner.directory, u64::from(self.owner.group.0), self.sequence, self.len, self.extent], &self.redb)
+        encode_record(MAGIC, &[self.owner.directory, u64::from(self.owner.shard.0), self.sequence, self.len, self.extent], &self.redb)
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let ([directory, group, sequence, len, extent], redb) = decode_record(MAGIC, bytes)?;
-        let owner = Owner { directory, group: GroupId(u32::try_from(group).ok()?) };
+        let ([directory, shard, sequence, len, extent], redb) = decode_record(MAGIC, bytes)?;
+        let owner = Owner { directory, shard: ShardId(u32::try_from(shard).ok()?) };
         let header = Self { owner, sequence, len, extent, redb: redb.try_into().ok()? };
         (sequence.max(len).max(extent) < NUMBER_MAX).then_some(header)
     }
@@ -96,10 +96,10 @@ impl Header {
         if newest.owner.directory != owner.directory {
             return Err(StorageError::of_another_directory(path));
         }
-        if newest.owner.group != owner.group {
+        if newest.owner.shard != owner.shard {
             return Err(StorageError::Foreign {
                 path: path.to_path_buf(),
-                what: format!("it is the base of group {}", newest.owner.group),
+                what: format!("it is the base of shard {}", newest.owner.shard),
             });
         }
         if len < newest.extent {

@@ -9,7 +9,7 @@
 //! | 1,024 | those pages, as redb wrote them; the block of page 0 is unused |
 //! | … | the same for each further 1,024 pages |
 //!
-//! A checksum is the CRC-32 of directory identity (8 bytes), group (4), page number (8) and page, so a page in the wrong place fails too.
+//! A checksum is the CRC-32 of directory identity (8 bytes), shard (4), page number (8) and page, so a page in the wrong place fails too.
 //!
 //! # Crashes
 //!
@@ -95,7 +95,7 @@ fn checksum_place(page: u64) -> usize {
 fn checksum(owner: Owner, page: u64, bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&owner.directory.to_le_bytes());
-    hasher.update(&owner.group.0.to_le_bytes());
+    hasher.update(&owner.shard.0.to_le_bytes());
     hasher.update(&page.to_le_bytes());
     hasher.update(bytes);
     hasher.finalize().to_le_bytes()

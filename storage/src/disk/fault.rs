@@ -289,6 +289,11 @@ impl Disk for FaultDisk {
         RealDisk.remove(path)
     }
 
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        self.state.lock().step()?;
+        RealDisk.remove_dir(path)
+    }
+
     fn list(&self, directory: &Path) -> io::Result<Vec<String>> {
         RealDisk.list(directory)
     }

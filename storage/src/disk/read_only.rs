@@ -36,6 +36,10 @@ impl Disk for ReadOnlyDisk {
         refused()
     }
 
+    fn remove_dir(&self, _: &Path) -> io::Result<()> {
+        refused()
+    }
+
     fn list(&self, directory: &Path) -> io::Result<Vec<String>> {
         RealDisk.list(directory)
     }

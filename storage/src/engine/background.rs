@@ -81,6 +81,11 @@ impl Shared {
         self.is_full() || (demand == Demand::Rows && unflushed > 0 && !self.has_space_for(bytes, unflushed))
     }
 
+    /// Whether an append of that size has room at once.
+    pub(super) fn has_room(&self, demand: Demand, bytes: usize) -> bool {
+        !self.must_wait(demand, bytes) && (demand < Demand::Rows || self.has_space_for(bytes, 0))
+    }
+
     /// Whether the disk has room for new frames in the log, and for them and the memtables in the bases, whose pages are not full.
     fn has_space_for(&self, frame_bytes: usize, memtable_bytes: usize) -> bool {
         let flushed = (frame_bytes + memtable_bytes) as u64;

@@ -1,7 +1,7 @@
 //! Checkpoints: memtables into bases, then the log's old segments go.
 //!
-//! A checkpoint freezes all groups at one log position (everything before it is durable), flushes them one after the other, and then writes the
-//! [file](crate::checkpoint_file) CHECKPOINT. Recovery begins there. A group whose base is already further (the checkpoint was cut off between groups) skips what it has.
+//! A checkpoint freezes all shards at one log position (everything before it is durable), flushes them one after the other, and then writes the
+//! [file](crate::checkpoint_file) CHECKPOINT. Recovery begins there. A shard whose base is already further (the checkpoint was cut off between shards) skips what it has.
 //!
 //! A checkpoint that fails leaves its frozen memtables. The next one adds the active memtables to them and has a later position, so that rows which were
 //! dropped, deleted or aborted meanwhile need no disk space.
@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-use common::ids::{GroupId, LogPosition, Timestamp, TransactionId};
+use common::ids::{LogPosition, ShardId, Timestamp, TransactionId};
 
 use crate::base::{Base, BaseView};
 use crate::checkpoint_file::CheckpointState;
-use crate::engine::{Group, Shared};
+use crate::engine::{Shard, Shared};
 use crate::error::StorageError;
 use crate::fold::{self, Rules};
 use crate::memtable::Memtable;
@@ -33,7 +33,7 @@ struct Forgettable {
 /// The state that only checkpoints touch.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpointer {
-    pub(crate) bases: BTreeMap<GroupId, Base>,
+    pub(crate) bases: BTreeMap<ShardId, Base>,
     /// Layers that were published once and that readers may still hold.
     retired: Vec<Weak<Layers>>,
     forgettable: VecDeque<Forgettable>,
@@ -51,47 +51,56 @@ impl Checkpointer {
         Ok(tagged)
     }
 
-    fn publish(&mut self, group: &Group, layers: Layers) {
-        let old = group.layers.swap(Arc::new(layers));
+    fn publish(&mut self, shard: &Shard, layers: Layers) {
+        let old = shard.layers.swap(Arc::new(layers));
         self.retired.push(Arc::downgrade(&old));
         drop(old);
         self.retired.retain(|layers| layers.strong_count() > 0);
     }
 
-    /// Shows readers a new state of a group's base.
-    pub(crate) fn publish_base(&mut self, group: &Group, view: BaseView) {
-        let layers = group.layers.load_full();
+    /// Shows readers a new state of a shard's base.
+    pub(crate) fn publish_base(&mut self, shard: &Shard, view: BaseView) {
+        let layers = shard.layers.load_full();
         let next = Layers { active: Arc::clone(&layers.active), frozen: layers.frozen.clone(), base: Some(Arc::new(view)) };
         drop(layers);
-        self.publish(group, next);
+        self.publish(shard, next);
     }
 }
 
 impl Shared {
     /// Flushes everything into the bases, and removes the log that is no longer needed.
     pub(crate) fn run_checkpoint(&self) -> Result<(), StorageError> {
-        let mut checkpointer = self.checkpointer.lock();
+        self.checkpoint_with(&mut self.checkpointer.lock(), |_| ())?;
+        self.remove_log()
+    }
+
+    /// Flushes everything into the bases. `look` sees the state that they have then.
+    pub(crate) fn checkpoint_with<T>(
+        &self,
+        checkpointer: &mut Checkpointer,
+        look: impl FnOnce(&CheckpointState) -> T,
+    ) -> Result<T, StorageError> {
         let state = {
             let _syncing = self.syncing.lock();
             let mut writer = self.append.lock();
             writer.sync()?;
             writer.roll_for_checkpoint(self.shut.load(Ordering::Acquire))?;
-            self.freeze(&mut checkpointer, writer.end())
+            self.freeze(checkpointer, writer.end())
         };
-        self.finish_checkpoint(&mut checkpointer, state)?;
-        self.remove_log()
+        let seen = look(&state);
+        self.finish_checkpoint(checkpointer, state).map(|()| seen)
     }
 
     /// Begins a checkpoint at a log position; nobody appends meanwhile.
     pub(crate) fn freeze(&self, checkpointer: &mut Checkpointer, position: LogPosition) -> CheckpointState {
-        for group in &self.groups {
-            let layers = group.layers.load_full();
+        for shard in &self.shards {
+            let layers = shard.layers.load_full();
             if layers.active.is_touched() {
                 let frozen = layers.frozen.as_ref().inspect(|frozen| frozen.absorb(&layers.active)).unwrap_or(&layers.active);
                 let active = Arc::new(Memtable::new(self.memtable_bytes_max));
                 let next = Layers { active, frozen: Some(Arc::clone(frozen)), base: layers.base.clone() };
                 drop(layers);
-                checkpointer.publish(group, next);
+                checkpointer.publish(shard, next);
             }
         }
         self.frozen_bytes.fetch_add(self.active_bytes.swap(0, Ordering::AcqRel), Ordering::AcqRel);
@@ -107,11 +116,11 @@ impl Shared {
         }
     }
 
-    /// Flushes what is frozen and writes CHECKPOINT. A group that fails does not keep the others from their drops and their memory from being freed.
+    /// Flushes what is frozen and writes CHECKPOINT. A shard that fails does not keep the others from their drops and their memory from being freed.
     pub(crate) fn finish_checkpoint(&self, checkpointer: &mut Checkpointer, state: CheckpointState) -> Result<(), StorageError> {
         let rules = self.rules(state.position, state.oldest_snapshot);
-        let flush = |id| self.flush_group(checkpointer, id, &rules).inspect_err(|error| self.space.note(error));
-        let results: Vec<_> = (0..).map(GroupId).take(self.groups.len()).map(flush).collect();
+        let flush = |id| self.flush_shard(checkpointer, id, &rules).inspect_err(|error| self.space.note(error));
+        let results: Vec<_> = (0..).map(ShardId).take(self.shards.len()).map(flush).collect();
         results.into_iter().collect::<Result<(), _>>()?;
         self.frozen_bytes.store(0, Ordering::Release);
         self.room.notify_all();
@@ -125,15 +134,15 @@ impl Shared {
         Rules { transactions: &self.transactions, position, oldest, space: &self.space, memtable_bytes_max: self.memtable_bytes_max }
     }
 
-    fn flush_group(&self, checkpointer: &mut Checkpointer, id: GroupId, rules: &Rules<'_>) -> Result<(), StorageError> {
-        let group = &self.groups[id.0 as usize];
-        let Some(frozen) = group.layers.load().frozen.clone() else { return Ok(()) };
+    fn flush_shard(&self, checkpointer: &mut Checkpointer, id: ShardId, rules: &Rules<'_>) -> Result<(), StorageError> {
+        let shard = &self.shards[id.0 as usize];
+        let Some(frozen) = shard.layers.load().frozen.clone() else { return Ok(()) };
         self.remove_dropped(checkpointer, id, &frozen.drops(), rules)?;
         self.with_base(checkpointer, id, |base, publish| fold::fold(base, &frozen, rules, publish))?;
-        let layers = group.layers.load_full();
+        let layers = shard.layers.load_full();
         let next = Layers { active: Arc::clone(&layers.active), frozen: None, base: layers.base.clone() };
         drop(layers);
-        checkpointer.publish(group, next);
+        checkpointer.publish(shard, next);
         Ok(())
     }
 
@@ -154,11 +163,11 @@ impl Shared {
         Ok(())
     }
 
-    /// Writes to a group's base (created if it is not there) and publishes each new state of it.
+    /// Writes to a shard's base (created if it is not there) and publishes each new state of it.
     pub(crate) fn with_base<T>(
         &self,
         checkpointer: &mut Checkpointer,
-        id: GroupId,
+        id: ShardId,
         work: impl FnOnce(&Base, fold::Publish<'_>) -> Result<T, StorageError>,
     ) -> Result<T, StorageError> {
         if checkpointer.bases.contains_key(&id) {
@@ -168,8 +177,8 @@ impl Shared {
             Some(base) => base,
             None => self.bases.write(id, None, Base::initialize)?,
         };
-        let group = &self.groups[id.0 as usize];
-        let result = work(&base, &mut |view| checkpointer.publish_base(group, view));
+        let shard = &self.shards[id.0 as usize];
+        let result = work(&base, &mut |view| checkpointer.publish_base(shard, view));
         checkpointer.bases.insert(id, base);
         // At once: it frees the memory of unwritten pages, and after a failed read redb serves no other.
         if let Err(error) = self.reopen_if_failed(checkpointer, id) {

@@ -8,7 +8,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use common::ids::GroupId;
+use common::ids::ShardId;
 
 use crate::base::{Base, BaseState, DROPPED, REMOVED};
 use crate::engine::Shared;
@@ -17,7 +17,7 @@ use crate::error::StorageError;
 use crate::fold::{self, Rules};
 use crate::memtable::Dropped;
 
-/// Drops of this much in all groups, or this many in one, cause a checkpoint.
+/// Drops of this much in all shards, or this many in one, cause a checkpoint.
 const DROPPED_BYTES_MIN: usize = 1 << 20;
 const DROPS_MAX: usize = 256;
 /// No base is shrunk by itself for less than this.
@@ -33,8 +33,8 @@ impl Shared {
     /// Whether drops since the last checkpoint are worth one.
     pub(crate) fn has_dropped_much(&self) -> bool {
         let mut bytes = 0;
-        for group in &self.groups {
-            let layers = group.layers.load_full();
+        for shard in &self.shards {
+            let layers = shard.layers.load_full();
             let drops = layers.active.drops();
             bytes += layers.active.dropped_bytes();
             for (dropped, base) in drops.iter().filter(|dropped| !dropped.is_empty()).zip(layers.base.iter().cycle()) {
@@ -52,7 +52,7 @@ impl Shared {
     pub(crate) fn remove_dropped(
         &self,
         checkpointer: &mut Checkpointer,
-        id: GroupId,
+        id: ShardId,
         drops: &[Dropped],
         rules: &Rules<'_>,
     ) -> Result<(), StorageError> {
@@ -132,7 +132,7 @@ impl Shared {
         results.into_iter().collect()
     }
 
-    fn shrink(&self, checkpointer: &mut Checkpointer, id: GroupId) -> Result<(), StorageError> {
+    fn shrink(&self, checkpointer: &mut Checkpointer, id: ShardId) -> Result<(), StorageError> {
         let base = &checkpointer.bases[&id];
         let state = base.state()?;
         // The pages of what was removed may have been used again, so this is the least that the copy may take.
@@ -163,7 +163,7 @@ impl Shared {
     }
 
     /// Replaces a base by a copy without the dropped ranges.
-    pub(crate) fn rewrite(&self, checkpointer: &mut Checkpointer, id: GroupId, drops: &[Dropped]) -> Result<(), StorageError> {
+    pub(crate) fn rewrite(&self, checkpointer: &mut Checkpointer, id: ShardId, drops: &[Dropped]) -> Result<(), StorageError> {
         self.reopen_if_failed(checkpointer, id)?;
         let old = &checkpointer.bases[&id];
         let new = self.bases.write(id, Some(old), |new| new.copy_from(old, drops, &self.shut))?;
@@ -176,7 +176,7 @@ impl Shared {
     }
 
     /// Sees to it that a base can be written: a file that has failed is reopened, and one that earlier readers still need is left to them.
-    pub(crate) fn make_writable(&self, checkpointer: &mut Checkpointer, id: GroupId) -> Result<(), StorageError> {
+    pub(crate) fn make_writable(&self, checkpointer: &mut Checkpointer, id: ShardId) -> Result<(), StorageError> {
         self.reopen_if_failed(checkpointer, id)?;
         let base = &checkpointer.bases[&id];
         if self.outwait_readers(base) {
@@ -188,20 +188,20 @@ impl Shared {
         self.rewrite(checkpointer, id, &[])
     }
 
-    pub(crate) fn reopen_if_failed(&self, checkpointer: &mut Checkpointer, id: GroupId) -> Result<(), StorageError> {
+    pub(crate) fn reopen_if_failed(&self, checkpointer: &mut Checkpointer, id: ShardId) -> Result<(), StorageError> {
         let Err(failure) = checkpointer.bases[&id].check() else { return Ok(()) };
         self.space.note(&failure);
         self.reopen(checkpointer, id)
     }
 
-    fn reopen(&self, checkpointer: &mut Checkpointer, id: GroupId) -> Result<(), StorageError> {
+    fn reopen(&self, checkpointer: &mut Checkpointer, id: ShardId) -> Result<(), StorageError> {
         self.bases.reopen(checkpointer.bases.get_mut(&id).expect("only bases that exist are reopened"))?;
         self.publish_current(checkpointer, id)
     }
 
-    fn publish_current(&self, checkpointer: &mut Checkpointer, id: GroupId) -> Result<(), StorageError> {
+    fn publish_current(&self, checkpointer: &mut Checkpointer, id: ShardId) -> Result<(), StorageError> {
         let view = checkpointer.bases[&id].view()?;
-        checkpointer.publish_base(&self.groups[id.0 as usize], view);
+        checkpointer.publish_base(&self.shards[id.0 as usize], view);
         Ok(())
     }
 

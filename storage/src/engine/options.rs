@@ -17,13 +17,13 @@ const COLUMN_PART: usize = 5;
 pub struct EngineOptions {
     /// The data directory; made if it is not there.
     pub dir: PathBuf,
-    /// How many groups there are.
-    pub groups: u32,
+    /// How many shards there are.
+    pub shards: u32,
     /// The size of a log segment.
     pub segment_bytes: u64,
     /// All memtables together may be this large before a checkpoint begins.
     pub memtable_bytes_max: usize,
-    /// The page cache of each group's base file.
+    /// The page cache of each shard's base file.
     pub base_cache_bytes: usize,
     /// All columns that scans leave in memory.
     pub column_cache_bytes: usize,
@@ -34,11 +34,11 @@ pub struct EngineOptions {
 }
 
 impl EngineOptions {
-    /// The defaults: 8 groups, segments of 64 MiB, memtables of 96 MiB, page caches of 96 MiB, columns of 192 MiB.
+    /// The defaults: 8 shards, segments of 64 MiB, memtables of 96 MiB, page caches of 96 MiB, columns of 192 MiB.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self {
             dir: dir.into(),
-            groups: 8,
+            shards: 8,
             segment_bytes: 64 << 20,
             memtable_bytes_max: 96 << 20,
             base_cache_bytes: 96 << 20,
@@ -48,7 +48,7 @@ impl EngineOptions {
         }
     }
 
-    /// Lowers the sizes of memtables and caches so that [`Self::memory_bytes_max`] is `bytes` at most; none is raised. Set `groups` first.
+    /// Lowers the sizes of memtables and caches so that [`Self::memory_bytes_max`] is `bytes` at most; none is raised. Set `shards` first.
     #[must_use]
     pub fn within(mut self, bytes: usize) -> Self {
         self.memtable_bytes_max = self.memtable_bytes_max.min(bytes / MEMTABLE_PART);
@@ -63,13 +63,13 @@ impl EngineOptions {
         self.memtable_memory() + self.column_cache_bytes + self.page_caches() * self.base_cache_bytes
     }
 
-    /// Rows, and the key filters of each group's active and frozen memtable.
+    /// Rows, and the key filters of each shard's active and frozen memtable.
     fn memtable_memory(&self) -> usize {
-        MEMTABLES_HELD * self.memtable_bytes_max + 2 * self.groups as usize * KeyFilter::bytes(self.memtable_bytes_max)
+        MEMTABLES_HELD * self.memtable_bytes_max + 2 * self.shards as usize * KeyFilter::bytes(self.memtable_bytes_max)
     }
 
     /// One for each base, and one for a base that is being rewritten.
     fn page_caches(&self) -> usize {
-        self.groups as usize + 1
+        self.shards as usize + 1
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use common::ids::{GroupId, LogPosition, RelationId, Timestamp, TransactionId};
+use common::ids::{LogPosition, RelationId, ShardId, Timestamp, TransactionId};
 use parking_lot::{Condvar, Mutex, RwLock};
 
 use crate::base::{BaseFiles, BaseView, guarded};
@@ -15,7 +15,7 @@ use crate::checkpoint_file::CheckpointState;
 use crate::column_cache::ColumnCache;
 use crate::directory::Format;
 use crate::engine::checkpoint::Checkpointer;
-use crate::engine::{EngineOptions, Group, RecoveredTransaction, Shared};
+use crate::engine::{EngineOptions, RecoveredTransaction, Shard, Shared};
 use crate::error::StorageError;
 use crate::log::{LogFiles, LogWriter};
 use crate::memtable::Memtable;
@@ -30,15 +30,15 @@ use crate::{directory, migration};
 /// The bases of a directory, open.
 struct Opened {
     checkpointer: Checkpointer,
-    groups: Vec<Group>,
-    /// How far each group's base has applied the log.
+    shards: Vec<Shard>,
+    /// How far each shard's base has applied the log.
     applied: Vec<LogPosition>,
     /// The highest oldest snapshot by which versions were removed.
     oldest_snapshot: Timestamp,
 }
 
 /// Opens everything but the thread.
-pub(crate) fn open(options: EngineOptions) -> Result<(Shared, Vec<RecoveredTransaction>), StorageError> {
+pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
     let (disk, directory) = (Arc::clone(&options.disk), options.dir.clone());
     disk.create_dir(&directory).map_err(StorageError::io("create", &directory))?;
     // Not even LOCK is created in a directory that is not ours.
@@ -65,7 +65,7 @@ pub(crate) fn open(options: EngineOptions) -> Result<(Shared, Vec<RecoveredTrans
         witness,
         memtable_bytes_max: options.memtable_bytes_max,
         disk,
-        groups: opened.groups,
+        shards: opened.shards,
         transactions: Arc::new(transactions),
         hold: AtomicU64::new(files.start().0),
         syncing: Mutex::default(),
@@ -96,31 +96,30 @@ pub(crate) fn open(options: EngineOptions) -> Result<(Shared, Vec<RecoveredTrans
     });
     witnessed.or_else(|error| if error.is_disk_full() { Ok(()) } else { Err(error) })?;
     shared.files.remove_leftovers()?;
-    let recovered = recovered(&shared)?;
-    Ok((shared, recovered))
+    Ok(shared)
 }
 
 fn open_bases(options: &EngineOptions, bases: &BaseFiles, state: &CheckpointState) -> Result<Opened, StorageError> {
     let memtable_bytes_max = options.memtable_bytes_max;
-    let empty = |_| Group { layers: ArcSwap::from_pointee(Layers::empty(memtable_bytes_max)), metadata: RwLock::default() };
+    let empty = |_| Shard { layers: ArcSwap::from_pointee(Layers::empty(memtable_bytes_max)), metadata: RwLock::default() };
     let mut opened = Opened {
         checkpointer: Checkpointer::default(),
-        groups: (0..options.groups).map(empty).collect(),
-        applied: vec![LogPosition::default(); options.groups as usize],
+        shards: (0..options.shards).map(empty).collect(),
+        applied: vec![LogPosition::default(); options.shards as usize],
         oldest_snapshot: state.oldest_snapshot,
     };
     bases.remove_leftovers()?;
     for (id, sequence_min) in state.expected_bases(bases.list()?) {
         let base = bases.open(id, sequence_min)?;
-        let Some(group) = opened.groups.get_mut(id.0 as usize) else {
-            return Err(StorageError::TooFewGroups { path: options.dir.clone(), found: id, groups: options.groups });
+        let Some(shard) = opened.shards.get_mut(id.0 as usize) else {
+            return Err(StorageError::TooFewShards { path: options.dir.clone(), found: id, shards: options.shards });
         };
         let state = base.state()?;
         opened.applied[id.0 as usize] = state.applied;
         opened.oldest_snapshot = opened.oldest_snapshot.max(state.oldest);
-        *group.metadata.get_mut() = base.metadata()?.into_iter().map(|(key, value)| (Bytes::from(key), Bytes::from(value))).collect();
+        *shard.metadata.get_mut() = base.metadata()?.into_iter().map(|(key, value)| (Bytes::from(key), Bytes::from(value))).collect();
         let layers = Layers { active: Arc::new(Memtable::new(memtable_bytes_max)), frozen: None, base: Some(Arc::new(base.view()?)) };
-        group.layers = ArcSwap::from_pointee(layers);
+        shard.layers = ArcSwap::from_pointee(layers);
         opened.checkpointer.bases.insert(id, base);
     }
     Ok(opened)
@@ -133,11 +132,11 @@ fn replay(shared: &Shared, from: LogPosition, applied: &[LogPosition]) -> Result
     let tail = shared.files.replay(from, shared.witness.mark().synced_end, &mut |end, frame: Frame| {
         for (id, record) in &frame {
             let number = id.0 as usize;
-            let Some(group) = shared.groups.get(number) else {
-                let groups = u32::try_from(shared.groups.len()).unwrap_or(u32::MAX);
-                return Err(StorageError::TooFewGroups { path: shared.directory.clone(), found: *id, groups });
+            let Some(shard) = shared.shards.get(number) else {
+                let shards = u32::try_from(shared.shards.len()).unwrap_or(u32::MAX);
+                return Err(StorageError::TooFewShards { path: shared.directory.clone(), found: *id, shards });
             };
-            shared.apply(group, record, end, end <= applied[number]);
+            shared.apply(shard, record, end, end <= applied[number]);
         }
         if shared.active_bytes.load(Ordering::Acquire) > 2 * shared.memtable_bytes_max {
             let mut checkpointer = shared.checkpointer.lock();
@@ -149,15 +148,15 @@ fn replay(shared: &Shared, from: LogPosition, applied: &[LogPosition]) -> Result
         Ok(())
     })?;
     for (number, applied) in (0..).zip(applied) {
-        check_not_ahead(&shared.bases.path(GroupId(number)), *applied, tail.end)?;
+        check_not_ahead(&shared.bases.path(ShardId(number)), *applied, tail.end)?;
     }
     shared.append.lock().resume(tail)
 }
 
-type Keys = BTreeSet<(GroupId, RelationId, Bytes)>;
+type Keys = BTreeSet<(ShardId, RelationId, Bytes)>;
 
 /// The undecided transactions, with what the prepared ones have written.
-fn recovered(shared: &Shared) -> Result<Vec<RecoveredTransaction>, StorageError> {
+pub(super) fn recovered(shared: &Shared) -> Result<Vec<RecoveredTransaction>, StorageError> {
     let mut found: BTreeMap<TransactionId, RecoveredTransaction> = BTreeMap::new();
     let mut prepared: BTreeMap<TransactionId, (Undone, Keys)> = BTreeMap::new();
     for (id, entry) in shared.transactions.entries() {
@@ -172,11 +171,10 @@ fn recovered(shared: &Shared) -> Result<Vec<RecoveredTransaction>, StorageError>
     if prepared.is_empty() {
         return Ok(found.into_values().collect());
     }
-    let checkpointer = shared.checkpointer.lock();
-    for (number, group) in shared.groups.iter().enumerate() {
-        let id = GroupId(u32::try_from(number).expect("there are u32 groups"));
-        let layers = group.layers.load();
-        for held in layers.active.rows() {
+    for (number, shard) in shared.shards.iter().enumerate() {
+        let id = ShardId(u32::try_from(number).expect("there are u32 shards"));
+        let layers = shard.layers.load_full();
+        for held in layers.frozen.iter().chain([&layers.active]).flat_map(|memtable| memtable.rows()) {
             let row = held.key();
             if let Some((undone, keys)) = row.content().tag.and_then(|tag| prepared.get_mut(&tag))
                 && undone.span_of(row.at()).is_none()
@@ -184,8 +182,8 @@ fn recovered(shared: &Shared) -> Result<Vec<RecoveredTransaction>, StorageError>
                 keys.insert((id, row.relation(), Bytes::copy_from_slice(row.key())));
             }
         }
-        if let (Some(base), Some(view)) = (checkpointer.bases.get(&id), &layers.base)
-            && base.tagged()?.iter().any(|tag| prepared.contains_key(tag))
+        if let Some(view) = &layers.base
+            && view.has_any_tag(prepared.keys().copied())?
         {
             guarded(|| add_stored_keys(view, id, &mut prepared))?;
         }
@@ -199,7 +197,7 @@ fn recovered(shared: &Shared) -> Result<Vec<RecoveredTransaction>, StorageError>
 }
 
 /// Adds the keys that prepared transactions have written in a base.
-fn add_stored_keys(base: &BaseView, id: GroupId, prepared: &mut BTreeMap<TransactionId, (Undone, Keys)>) -> Result<(), StorageError> {
+fn add_stored_keys(base: &BaseView, id: ShardId, prepared: &mut BTreeMap<TransactionId, (Undone, Keys)>) -> Result<(), StorageError> {
     for version in base.versions.range::<&[u8]>(..).map_err(StorageError::base(&base.path))? {
         let (key, content) = version.map_err(StorageError::base(&base.path))?;
         let tag = Content::decode(content.value()).and_then(|content| content.tag);

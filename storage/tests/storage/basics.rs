@@ -9,15 +9,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use common::error::SqlError;
-use common::ids::{GroupId, LogPosition, OwnWrites, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{GroupId, LogPosition, OwnWrites, RelationId, ShardId, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
 use storage::{Change, Engine, EngineOptions, Frame, ReadOutcome, Record, ScanEnd, ScanRange, StorageError, TransactionState};
 
-const GROUP: GroupId = GroupId(1);
+const SHARD: ShardId = ShardId(1);
 const TABLE: RelationId = RelationId(7);
 
 fn options(dir: &Path) -> EngineOptions {
-    EngineOptions { groups: 4, segment_bytes: 64 << 10, ..EngineOptions::new(dir) }
+    EngineOptions { shards: 4, segment_bytes: 64 << 10, ..EngineOptions::new(dir) }
 }
 
 fn open(dir: &Path) -> Arc<Engine> {
@@ -34,19 +34,19 @@ fn delete(key: &str) -> Change {
 }
 
 fn write(at: u64, changes: Vec<Change>) -> Frame {
-    vec![(GROUP, Record::Write { at: Timestamp(at), changes })]
+    vec![(SHARD, Record::Write { at: Timestamp(at), changes })]
 }
 
 fn provisional(id: u64, at: u64, changes: Vec<Change>) -> Frame {
-    vec![(GROUP, Record::Provisional { transaction: TransactionId(id), at: Timestamp(at), changes })]
+    vec![(SHARD, Record::Provisional { transaction: TransactionId(id), at: Timestamp(at), changes })]
 }
 
 fn prepare(id: u64, at: u64) -> Frame {
-    vec![(GROUP, Record::Prepare { transaction: TransactionId(id), at: Timestamp(at), participants: vec![WorkerId(1), WorkerId(2)] })]
+    vec![(SHARD, Record::Prepare { transaction: TransactionId(id), at: Timestamp(at), participants: vec![GroupId(1), GroupId(2)] })]
 }
 
 fn decide(id: u64, outcome: Option<u64>) -> Frame {
-    vec![(GROUP, Record::Decide { transaction: TransactionId(id), outcome: outcome.map(Timestamp) })]
+    vec![(SHARD, Record::Decide { transaction: TransactionId(id), outcome: outcome.map(Timestamp) })]
 }
 
 /// A get as text: `version=value`, `-` or `?transaction`.
@@ -55,7 +55,7 @@ fn own_writes(id: u64, up_to: u64) -> OwnWrites {
 }
 
 fn get_as(engine: &Engine, key: &str, at: u64, own: Option<u64>) -> String {
-    match engine.view(GROUP).get(TABLE, key.as_bytes(), Timestamp(at), own.map(|id| own_writes(id, at))).unwrap() {
+    match engine.view(SHARD).get(TABLE, key.as_bytes(), Timestamp(at), own.map(|id| own_writes(id, at))).unwrap() {
         ReadOutcome::Missing => "-".to_owned(),
         ReadOutcome::Row { version: Timestamp::MAX, value } => format!("own={}", String::from_utf8_lossy(&value)),
         ReadOutcome::Row { version, value } => format!("{version}={}", String::from_utf8_lossy(&value)),
@@ -72,7 +72,7 @@ fn scan(engine: &Engine, lo: &str, hi: Option<&str>, reverse: bool, at: u64) -> 
     let mut out = Vec::new();
     let range = ScanRange { relation: TABLE, lo: lo.as_bytes(), hi: hi.map(str::as_bytes), reverse };
     let end = engine
-        .view(GROUP)
+        .view(SHARD)
         .scan(range, Timestamp(at), None, &mut |key, version, value| {
             out.push(format!("{}@{version}={}", String::from_utf8_lossy(key), String::from_utf8_lossy(value)));
             ControlFlow::Continue(())
@@ -131,7 +131,7 @@ fn keys_that_are_prefixes_of_each_other_stay_apart() {
             seen.push(String::from_utf8(key.to_vec()).unwrap());
             ControlFlow::Continue(())
         };
-        engine.view(GROUP).scan(range, Timestamp::MAX, None, &mut collect).unwrap();
+        engine.view(SHARD).scan(range, Timestamp::MAX, None, &mut collect).unwrap();
         assert_eq!(seen, keys);
         for (index, key) in keys.iter().enumerate() {
             assert_eq!(get(engine, key, u64::MAX), format!("{}=x", u64::MAX - 1 - index as u64));
@@ -174,11 +174,11 @@ fn a_transaction_shows_itself_only_to_itself_until_it_commits() {
         );
         assert_eq!((scan(engine, "", None, false, 30), scan(engine, "", None, true, 30)), ("?5".into(), "?5".into()));
         assert_eq!(scan(engine, "", None, false, 29), "a@10=old b@10=old");
-        let participants = vec![WorkerId(1), WorkerId(2)];
+        let participants = vec![GroupId(1), GroupId(2)];
         assert_eq!(engine.transaction_state(TransactionId(5)), TransactionState::Prepared { at: Timestamp(30), participants });
     });
     let [recovered] = &engine.recovered()[..] else { panic!("one transaction is prepared") };
-    assert_eq!(recovered.keys, ["a", "b", "c"].map(|key| (GROUP, TABLE, Bytes::from(key))));
+    assert_eq!(recovered.keys, ["a", "b", "c"].map(|key| (SHARD, TABLE, Bytes::from(key))));
     engine.append(&[decide(5, Some(40))]).unwrap();
     everywhere(dir.path(), engine, |engine| {
         assert_eq!(
@@ -219,7 +219,7 @@ fn dropped_ranges_hide_what_came_before_in_every_layer() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
     let drop_range = |lo: &'static str, hi: Option<&'static str>| {
-        vec![(GROUP, Record::DropRange { relation: TABLE, lo: Bytes::from(lo), hi: hi.map(Bytes::from) })]
+        vec![(SHARD, Record::DropRange { relation: TABLE, lo: Bytes::from(lo), hi: hi.map(Bytes::from) })]
     };
     engine.append(&[write(10, vec![put("a", "1"), put("b", "1"), put("c", "1")])]).unwrap();
     engine.checkpoint().unwrap();
@@ -296,7 +296,7 @@ fn a_scan_stops_and_goes_on() {
             seen.push(key.to_vec());
             ControlFlow::Break(())
         };
-        assert_eq!(engine.view(GROUP).scan(range, Timestamp(99), None, &mut one).unwrap(), ScanEnd::Stopped);
+        assert_eq!(engine.view(SHARD).scan(range, Timestamp(99), None, &mut one).unwrap(), ScanEnd::Stopped);
         assert_eq!(seen, [if reverse { b"c" } else { b"a" }]);
     }
     assert_eq!(scan(&engine, "c", Some("a"), false, 99), "");
@@ -322,14 +322,14 @@ fn metadata_is_the_last_written() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
     let set = |key: &'static str, value: Option<&'static str>| {
-        vec![(GROUP, Record::Metadata { key: Bytes::from(key), value: value.map(Bytes::from) })]
+        vec![(SHARD, Record::Metadata { key: Bytes::from(key), value: value.map(Bytes::from) })]
     };
     engine.append(&[set("x", Some("1")), set("y", Some("1"))]).unwrap();
     engine.checkpoint().unwrap();
     engine.append(&[set("x", Some("2")), set("y", None)]).unwrap();
     everywhere(dir.path(), engine, |engine| {
-        assert_eq!((engine.metadata(GROUP, b"x"), engine.metadata(GROUP, b"y")), (Some(Bytes::from("2")), None));
-        assert_eq!(engine.metadata(GroupId(0), b"x"), None);
+        assert_eq!((engine.metadata(SHARD, b"x"), engine.metadata(SHARD, b"y")), (Some(Bytes::from("2")), None));
+        assert_eq!(engine.metadata(ShardId(0), b"x"), None);
     });
 }
 
@@ -400,19 +400,19 @@ fn a_directory_is_open_once_and_ours() {
 }
 
 #[test]
-fn fewer_groups_than_before_are_refused() {
+fn fewer_shards_than_before_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
     assert!(matches!(
-        engine.append(&[vec![(GroupId(4), Record::Write { at: Timestamp(1), changes: vec![] })]]),
-        Err(StorageError::NoSuchGroup { .. })
+        engine.append(&[vec![(ShardId(4), Record::Write { at: Timestamp(1), changes: vec![] })]]),
+        Err(StorageError::NoSuchShard { .. })
     ));
-    engine.append(&[vec![(GroupId(3), Record::Write { at: Timestamp(1), changes: vec![put("a", "1")] })]]).unwrap();
+    engine.append(&[vec![(ShardId(3), Record::Write { at: Timestamp(1), changes: vec![put("a", "1")] })]]).unwrap();
     drop(engine);
-    let fewer = || EngineOptions { groups: 2, ..options(dir.path()) };
-    assert!(matches!(Engine::open(fewer()), Err(StorageError::TooFewGroups { .. })));
+    let fewer = || EngineOptions { shards: 2, ..options(dir.path()) };
+    assert!(matches!(Engine::open(fewer()), Err(StorageError::TooFewShards { .. })));
     open(dir.path()).shut_down().unwrap();
-    assert!(matches!(Engine::open(fewer()), Err(StorageError::TooFewGroups { .. })));
+    assert!(matches!(Engine::open(fewer()), Err(StorageError::TooFewShards { .. })));
 }
 
 #[test]
@@ -436,7 +436,7 @@ fn a_view_stays_valid_across_checkpoints() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
     engine.append(&[write(10, vec![put("a", "1")]), provisional(5, 11, vec![put("b", "1")]), decide(5, Some(12))]).unwrap();
-    let view = engine.view(GROUP);
+    let view = engine.view(SHARD);
     for at in 20..40 {
         engine.append(&[write(at, vec![put("a", "2"), delete("b")])]).unwrap();
         engine.set_oldest_snapshot(Timestamp(at));

@@ -15,17 +15,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::ids::{GroupId, LogPosition, RelationId, Timestamp};
+use common::ids::{LogPosition, RelationId, ShardId, Timestamp};
 use storage::disk::FaultDisk;
 use storage::{Change, Engine, EngineOptions, Frame, Record, ScanRange, StorageError};
 
-const GROUPS: [GroupId; 2] = [GroupId(0), GroupId(1)];
+const SHARDS: [ShardId; 2] = [ShardId(0), ShardId(1)];
 const TABLE: RelationId = RelationId(7);
 const OTHER: RelationId = RelationId(8);
 const VALUE_BYTES: usize = 900;
 
 fn options(dir: &Path) -> EngineOptions {
-    EngineOptions { groups: 2, ..EngineOptions::new(dir) }
+    EngineOptions { shards: 2, ..EngineOptions::new(dir) }
 }
 
 /// An engine whose log nobody reads, on a disk that does not really sync.
@@ -43,11 +43,11 @@ fn value(row: u32) -> Bytes {
     format!("{:.<VALUE_BYTES$}", format!("row {row} ")).into()
 }
 
-/// Even rows are in one group, odd ones in the other.
+/// Even rows are in one shard, odd ones in the other.
 fn changes(relation: RelationId, rows: Range<u32>, at: u64, value: impl Fn(u32) -> Option<Bytes>) -> Frame {
     let change = |row: u32| Change { relation, key: Bytes::copy_from_slice(&row.to_be_bytes()), value: value(row), before: None };
-    let of_group = |group: GroupId| rows.clone().filter(|row| row % 2 == group.0).map(change).collect();
-    GROUPS.map(|group| (group, Record::Write { at: Timestamp(at), changes: of_group(group) })).to_vec()
+    let of_shard = |shard: ShardId| rows.clone().filter(|row| row % 2 == shard.0).map(change).collect();
+    SHARDS.map(|shard| (shard, Record::Write { at: Timestamp(at), changes: of_shard(shard) })).to_vec()
 }
 
 fn insert(engine: &Engine, relation: RelationId, rows: Range<u32>) -> Result<LogPosition, StorageError> {
@@ -59,14 +59,14 @@ fn delete(engine: &Engine, relation: RelationId, rows: Range<u32>) {
 }
 
 fn drop_table(engine: &Engine, relation: RelationId) {
-    engine.append(&[GROUPS.map(|group| (group, Record::DropRange { relation, lo: Bytes::new(), hi: None })).to_vec()]).unwrap();
+    engine.append(&[SHARDS.map(|shard| (shard, Record::DropRange { relation, lo: Bytes::new(), hi: None })).to_vec()]).unwrap();
 }
 
 /// The rows of a relation, in order. Each must have its value.
 fn rows(engine: &Engine, relation: RelationId) -> Result<Vec<u32>, StorageError> {
     let mut rows = Vec::new();
-    for group in GROUPS {
-        engine.view(group).scan(
+    for shard in SHARDS {
+        engine.view(shard).scan(
             ScanRange { relation, lo: &[], hi: None, reverse: false },
             Timestamp::MAX,
             None,
@@ -146,8 +146,8 @@ fn only_the_owner_may_use_the_files() {
 #[test]
 fn options_fit_a_memory_budget_and_never_exceed_the_defaults() {
     let defaults = EngineOptions::new("");
-    for (megabytes, groups) in [(24, 1), (24, 8), (24, 64), (100, 8), (1_000, 8)] {
-        let within = EngineOptions { groups, ..defaults.clone() }.within(megabytes << 20);
+    for (megabytes, shards) in [(24, 1), (24, 8), (24, 64), (100, 8), (1_000, 8)] {
+        let within = EngineOptions { shards, ..defaults.clone() }.within(megabytes << 20);
         let total = within.memory_bytes_max();
         assert!(total <= megabytes << 20 && total > megabytes << 19, "{within:?}");
         assert!(within.base_cache_bytes > 64 << 10, "{within:?}");

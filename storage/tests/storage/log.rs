@@ -8,19 +8,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use common::error::SqlError;
-use common::ids::{GroupId, LogPosition, OwnWrites, RelationId, Timestamp, TransactionId};
+use common::ids::{LogPosition, OwnWrites, RelationId, ShardId, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
 use storage::disk::{FaultDisk, FaultPoint};
 use storage::{Change, Engine, EngineOptions, Frame, ReadOutcome, Record, StorageError};
 
-const GROUPS: [GroupId; 2] = [GroupId(0), GroupId(1)];
+const SHARDS: [ShardId; 2] = [ShardId(0), ShardId(1)];
 const TABLE: RelationId = RelationId(7);
 
 fn options(dir: &Path) -> EngineOptions {
-    EngineOptions { groups: 2, segment_bytes: 4096, ..EngineOptions::new(dir) }
+    EngineOptions { shards: 2, segment_bytes: 4096, ..EngineOptions::new(dir) }
 }
 
-/// A frame that writes the key `at` in both groups. Its last byte is no zero, so that any cut is one.
+/// A frame that writes the key `at` in both shards. Its last byte is no zero, so that any cut is one.
 fn frame(at: u64) -> Frame {
     let change = Change {
         relation: TABLE,
@@ -28,17 +28,17 @@ fn frame(at: u64) -> Frame {
         value: Some(Bytes::from(vec![b'v'; 40])),
         before: Some(Bytes::from("before")),
     };
-    GROUPS.map(|group| (group, Record::Write { at: Timestamp(at), changes: vec![change.clone()] })).to_vec()
+    SHARDS.map(|shard| (shard, Record::Write { at: Timestamp(at), changes: vec![change.clone()] })).to_vec()
 }
 
-/// Which of the frames up to 100 are there; a frame must be there in both groups or in none.
+/// Which of the frames up to 100 are there; a frame must be there in both shards or in none.
 fn frames(engine: &Engine) -> Vec<u64> {
-    let is_there = |group: GroupId, at: u64| {
-        engine.view(group).get(TABLE, at.to_string().as_bytes(), Timestamp(at), None).unwrap() != ReadOutcome::Missing
+    let is_there = |shard: ShardId, at: u64| {
+        engine.view(shard).get(TABLE, at.to_string().as_bytes(), Timestamp(at), None).unwrap() != ReadOutcome::Missing
     };
     (1..=100)
         .filter(|at| {
-            let there = GROUPS.map(|group| is_there(group, *at));
+            let there = SHARDS.map(|shard| is_there(shard, *at));
             assert_eq!(there[0], there[1], "half of frame {at}");
             there[0]
         })
@@ -287,12 +287,12 @@ fn frames_larger_than_a_segment_are_whole() {
     let engine = Engine::open(options(dir.path())).unwrap();
     let value = Bytes::from((0..3_000_000u32).map(|byte| byte as u8).collect::<Vec<_>>());
     let change = Change { relation: TABLE, key: Bytes::from("big"), value: Some(value.clone()), before: None };
-    let big = vec![(GroupId(0), Record::Provisional { transaction: TransactionId(1), at: Timestamp(1), changes: vec![change] })];
+    let big = vec![(ShardId(0), Record::Provisional { transaction: TransactionId(1), at: Timestamp(1), changes: vec![change] })];
     engine.append(&[frame(1), big.clone(), frame(2), big, frame(3)]).unwrap();
     assert_eq!(engine.read_log(LogPosition(0), usize::MAX).unwrap().len(), 5);
     drop(engine);
     let engine = Engine::open(options(dir.path())).unwrap();
     assert_eq!(frames(&engine), [1, 2, 3]);
-    let found = engine.view(GroupId(0)).get(TABLE, b"big", Timestamp(1), Some(OwnWrites::all(TransactionId(1)))).unwrap();
+    let found = engine.view(ShardId(0)).get(TABLE, b"big", Timestamp(1), Some(OwnWrites::all(TransactionId(1)))).unwrap();
     assert_eq!(found, ReadOutcome::Row { version: Timestamp::MAX, value });
 }

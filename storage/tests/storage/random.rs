@@ -8,9 +8,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use common::error::SqlError;
-use common::ids::GroupId;
+use common::ids::ShardId;
 use common::sqlstate::SqlState;
-use model::{GROUPS, Model, Step, apply, step};
+use model::{Model, SHARDS, Step, apply, step};
 use proptest::prelude::*;
 use storage::disk::{FaultDisk, FaultPoint};
 use storage::{Engine, EngineOptions, StorageError};
@@ -18,7 +18,7 @@ use storage::{Engine, EngineOptions, StorageError};
 fn options(dir: &Path) -> EngineOptions {
     // Blocks of columns are as small as can be, and some must go.
     let small = EngineOptions { column_block_rows: 3, column_cache_bytes: 16 << 10, ..EngineOptions::new(dir) };
-    EngineOptions { groups: GROUPS, segment_bytes: 2048, base_cache_bytes: 1 << 20, ..small }
+    EngineOptions { shards: SHARDS, segment_bytes: 2048, base_cache_bytes: 1 << 20, ..small }
 }
 
 /// Runs a history without failures, checking after each step. With little memory, checkpoints run in the background all the time,
@@ -143,7 +143,7 @@ fn hiccup(steps: &[Step], at: u64) -> Result<(), TestCaseError> {
             apply(&engine, &model, step, frame).map_err(|error| TestCaseError::fail(format!("step {number} {step:?}: {error}")))?;
         }
         if at.is_multiple_of(6) {
-            views.push(engine.view(GroupId(0)));
+            views.push(engine.view(ShardId(0)));
         }
         if (before..disk.operations()).contains(&at) || number + 1 == steps.len() {
             model.check(&engine).map_err(|what| TestCaseError::fail(format!("after step {number} {step:?}: {what}")))?;
@@ -196,9 +196,9 @@ fn every_operation_may_be_the_last() {
             Step::Prepare { slot: 0 },
             Step::Checkpoint,
             Step::Decide { slot: 0, commit: true },
-            Step::Metadata { group: 1 },
+            Step::Metadata { shard: 1 },
             Step::Oldest { back: 2 },
-            Step::DropRange { group: 0, relation: 0, lo: 4, hi: Some(6) },
+            Step::DropRange { shard: 0, relation: 0, lo: 4, hi: Some(6) },
             if round == 0 { Step::Compact } else { Step::Checkpoint },
             Step::Decide { slot: 1, commit: round % 2 == 1 },
             Step::Reopen,

@@ -1,13 +1,13 @@
 //! Removes the rows of key spaces that the catalog has dropped, once nobody can still read them.
 //!
-//! The last catalog version whose drops are done is in group 0's metadata, so a worker that was away catches up. The storage gives the disk
+//! The last catalog version whose drops are done is in shard 0's metadata, so a worker that was away catches up. The storage gives the disk
 //! space back by itself.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::ids::{CatalogVersion, GroupId, RelationId};
+use common::ids::{CatalogVersion, RelationId, ShardId};
 use storage::{Engine, Frame, Record};
 use tokio_util::sync::CancellationToken;
 
@@ -18,7 +18,7 @@ use crate::read::read;
 
 /// Between looks.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Group 0's key for the version up to which drops are done.
+/// Shard 0's key for the version up to which drops are done.
 const DONE_KEY: &[u8] = b"dropped_until";
 
 /// Follows the catalog until `stop`.
@@ -51,27 +51,27 @@ pub(crate) async fn run(core: Arc<Core>, stop: CancellationToken) {
 }
 
 fn stored(core: &Core) -> u64 {
-    let stored = core.engine.metadata(GroupId(0), DONE_KEY);
+    let stored = core.engine.metadata(ShardId(0), DONE_KEY);
     stored.and_then(|bytes| bytes.as_ref().try_into().ok()).map_or(0, u64::from_be_bytes)
 }
 
 async fn drop_all(core: &Core, due: CatalogVersion, dropped: &[RelationId]) -> Result<()> {
-    let (engine, groups, relations) = (Arc::clone(&core.engine), core.groups, dropped.to_vec());
-    let held = read(false, move || Ok(held(&engine, groups, &relations))).await?;
-    let drop_range = |(group, relation)| (group, Record::DropRange { relation, lo: Bytes::new(), hi: None });
+    let (engine, shards, relations) = (Arc::clone(&core.engine), core.shards, dropped.to_vec());
+    let held = read(false, move || Ok(held(&engine, shards, &relations))).await?;
+    let drop_range = |(shard, relation)| (shard, Record::DropRange { relation, lo: Bytes::new(), hi: None });
     let mut frame: Frame = held.into_iter().map(drop_range).collect();
     let value = Some(Bytes::copy_from_slice(&due.0.to_be_bytes()));
-    frame.push((GroupId(0), Record::Metadata { key: Bytes::from_static(DONE_KEY), value }));
+    frame.push((ShardId(0), Record::Metadata { key: Bytes::from_static(DONE_KEY), value }));
     core.pipeline.submit(Job::plain(frame)).await?;
     Ok(())
 }
 
 /// Where dropped rows are. A drop costs every read a little until it is carried out, so none is written for nothing.
-fn held(engine: &Engine, groups: u32, relations: &[RelationId]) -> Vec<(GroupId, RelationId)> {
+fn held(engine: &Engine, shards: u32, relations: &[RelationId]) -> Vec<(ShardId, RelationId)> {
     let mut held = Vec::new();
-    for group in (0..groups).map(GroupId) {
-        let view = engine.view(group);
-        held.extend(relations.iter().filter(|relation| view.may_have_versions(**relation)).map(|relation| (group, *relation)));
+    for shard in (0..shards).map(ShardId) {
+        let view = engine.view(shard);
+        held.extend(relations.iter().filter(|relation| view.may_have_versions(**relation)).map(|relation| (shard, *relation)));
     }
     held
 }

@@ -15,8 +15,10 @@ use storage::{Engine, Frame, Record, StorageError};
 use tokio::sync::mpsc;
 
 use super::doubts::Doubts;
-use super::flights::Flights;
+use super::flights::{Flight, Flights};
+use super::replicated::ReplicatedLog;
 use super::{Batch, Job};
+use crate::error::WorkerError;
 
 /// Frames of one append.
 const APPEND_MAX: usize = 4_096;
@@ -37,7 +39,7 @@ impl Appender {
     }
 
     /// What the thread does: all that is stamped goes together.
-    pub(super) async fn run(&self, mut batches: mpsc::Receiver<Batch>) {
+    pub(super) async fn run(&self, log: Option<Arc<dyn ReplicatedLog>>, mut batches: mpsc::Receiver<Batch>) {
         while let Some(first) = batches.recv().await {
             simulation::blocking_time().await;
             let mut count = first.jobs.len();
@@ -48,38 +50,69 @@ impl Appender {
                 count += batch.jobs.len();
                 together.push(batch);
             }
-            self.write(together);
+            match &log {
+                Some(log) => self.propose(log.as_ref(), together).await,
+                None => self.write(together),
+            }
         }
     }
 
     /// Appends batches with one sync, and ends their jobs.
     pub(super) fn write(&self, batches: Vec<Batch>) {
-        let (mut frames, mut jobs, mut flights) = (Vec::new(), Vec::new(), Vec::new());
-        for batch in batches {
-            flights.extend(batch.flight);
-            for (mut job, at) in batch.jobs {
-                frames.push(std::mem::take(&mut job.frame));
-                jobs.push((job, at));
-            }
-        }
+        let (frames, mut jobs, flights) = take_apart(batches);
         let results = match self.write_deferred() {
             Err(error) if !flights.is_empty() => vec![Err(certain(&error)); frames.len()],
             Ok(()) | Err(_) => self.append(&frames),
         };
-        let mut newest = Timestamp::MIN;
         for (((job, at), frame), result) in jobs.iter_mut().zip(&frames).zip(&results) {
-            match result {
-                Ok(()) => newest = newest.max(newest_in(frame)),
-                Err(error) if job.stamped && error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN => {
-                    self.doubts.add(job.doubt(*at, frame));
-                }
-                Err(_) => {}
+            if job.stamped && result.as_ref().is_err_and(|error| error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN) {
+                self.doubts.add(job.doubt(*at, frame));
             }
         }
-        self.flights.advance(newest);
+        self.end(jobs, frames.iter().map(newest_in).zip(results).collect(), flights);
+    }
+
+    /// Proposes batches behind the deferred decisions, and ends their jobs.
+    async fn propose(&self, log: &dyn ReplicatedLog, batches: Vec<Batch>) {
+        let (frames, jobs, flights) = take_apart(batches);
+        let has_room = self.engine.has_room(&frames);
+        let mut proposed = {
+            let mut deferred = self.deferred.lock();
+            self.has_deferred.store(false, Ordering::SeqCst);
+            std::mem::take(&mut *deferred)
+        };
+        let mut results = Vec::with_capacity(frames.len());
+        for frame in frames {
+            let newest = newest_in(&frame);
+            results.push((newest, self.admit(log, frame, has_room).await.map(|frame| proposed.push(frame)).map_err(Report::from)));
+        }
+        if let Err(error) = log.append(proposed).await {
+            results.iter_mut().for_each(|(_, result)| *result = Err(error.report()));
+        }
+        self.end(jobs, results, flights);
+    }
+
+    /// The frame, once this replica has room for it. Nothing can refuse it after it is proposed.
+    async fn admit(&self, log: &dyn ReplicatedLog, frame: Frame, has_room: bool) -> Result<Frame, WorkerError> {
+        let (bytes, limit) = (storage::body_bound(&frame), log.frame_bytes_max());
+        if bytes > limit {
+            return Err(StorageError::FrameTooLarge { bytes, limit }.into());
+        }
+        if has_room {
+            return Ok(frame);
+        }
+        let engine = Arc::clone(&self.engine);
+        let wait = move || engine.wait_for_room(std::slice::from_ref(&frame)).map(|()| frame);
+        Ok(common::tasks::blocking(wait).await.map_err(|error| WorkerError::Background(error.to_string()))??)
+    }
+
+    /// Ends jobs. Each result comes with the highest timestamp that its frame has made visible.
+    fn end(&self, jobs: Vec<(Job, Timestamp)>, results: Vec<(Timestamp, Result<(), Report>)>, flights: Vec<Flight>) {
+        let applied = results.iter().filter(|(_, result)| result.is_ok()).map(|(newest, _)| *newest);
+        self.flights.advance(applied.max().unwrap_or(Timestamp::MIN));
         // Readers may go on before the writers hear of it, never the other way round.
         drop(flights);
-        for ((job, at), result) in jobs.into_iter().zip(results) {
+        for ((job, at), (_, result)) in jobs.into_iter().zip(results) {
             job.end(result.as_ref().map(|()| at));
         }
     }
@@ -149,6 +182,18 @@ impl Appender {
     }
 }
 
+fn take_apart(batches: Vec<Batch>) -> (Vec<Frame>, Vec<(Job, Timestamp)>, Vec<Flight>) {
+    let (mut frames, mut jobs, mut flights) = (Vec::new(), Vec::new(), Vec::new());
+    for batch in batches {
+        flights.extend(batch.flight);
+        for (mut job, at) in batch.jobs {
+            frames.push(std::mem::take(&mut job.frame));
+            jobs.push((job, at));
+        }
+    }
+    (frames, jobs, flights)
+}
+
 /// Ends a job that nobody waits for at its channel.
 fn end_buffered(job: Job, at: Timestamp, appended: Result<(), StorageError>) -> Result<Timestamp, Report> {
     let result = appended.map(|()| at).map_err(|error| certain(&error));
@@ -167,7 +212,7 @@ fn newest_in(frame: &Frame) -> Timestamp {
     let timestamps = frame.iter().filter_map(|(_, record)| match record {
         Record::Write { at, .. } | Record::Prepare { at, .. } => Some(*at),
         Record::Decide { outcome, .. } => *outcome,
-        Record::Provisional { .. } | Record::Undo { .. } | Record::Metadata { .. } | Record::DropRange { .. } => None,
+        Record::Provisional { .. } | Record::Undo { .. } | Record::Metadata { .. } | Record::DropRange { .. } | Record::Opaque(_) => None,
     });
     timestamps.max().unwrap_or(Timestamp::MIN)
 }

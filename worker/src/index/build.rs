@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::objects::IndexScope;
-use common::ids::{CatalogVersion, GroupId, Oid, RelationId, Timestamp};
+use common::ids::{CatalogVersion, Oid, RelationId, ShardId, Timestamp};
 use rpc::locks::LockMode;
 use rpc::worker_api::WriteOutcome;
 use storage::{Change, Frame, ReadOutcome, Record};
@@ -102,7 +102,7 @@ impl Build<'_> {
 
     /// Writes the entries of these rows, except where a lock is taken.
     async fn chunk(&self, partition: &OwnedPartition, keys: Vec<Bytes>) -> Result<Built> {
-        let (core, group) = (self.core, partition.group);
+        let (core, shard) = (self.core, partition.shard);
         let mut held = Held::for_statement(&core.locks, 0);
         let (state, writing) = core.writers.enter(&core.cache, std::iter::once(self.table), held.owner());
         drop(state);
@@ -113,7 +113,7 @@ impl Build<'_> {
                 later.push(key);
                 continue;
             }
-            let Some((version, row)) = self.newest(group, self.table, &key).await? else { continue };
+            let Some((version, row)) = self.newest(shard, self.table, &key).await? else { continue };
             let Some(entry) = self.maker.entry(partition.id, &key, &row)? else { continue };
             if entry.unique && !held.take_free(&LockKey::row(self.maker.storage, entry.key.clone()), LockMode::ForUpdate) {
                 later.push(key);
@@ -121,7 +121,7 @@ impl Build<'_> {
             }
             let existing = match comes.get(&entry.key) {
                 Some(other) => Some(Bytes::clone(other)),
-                None => self.newest(group, self.maker.storage, &entry.key).await?.map(|(_, value)| table_key(&value)).transpose()?,
+                None => self.newest(shard, self.maker.storage, &entry.key).await?.map(|(_, value)| table_key(&value)).transpose()?,
             };
             match existing {
                 Some(existing) if existing == key => {}
@@ -134,7 +134,7 @@ impl Build<'_> {
                 }
             }
         }
-        self.put(group, records, held, writing).await?;
+        self.put(shard, records, held, writing).await?;
         Ok(Built::Later(later))
     }
 
@@ -146,7 +146,7 @@ impl Build<'_> {
     /// had the key), it is written as of now.
     async fn put(
         &self,
-        group: GroupId,
+        shard: ShardId,
         records: BTreeMap<Timestamp, Vec<Change>>,
         held: Held,
         writing: crate::locks::writers::Writing,
@@ -154,22 +154,22 @@ impl Build<'_> {
         if records.is_empty() {
             return Ok(());
         }
-        let frame: Frame = records.iter().map(|(at, changes)| (group, Record::Write { at: *at, changes: changes.clone() })).collect();
+        let frame: Frame = records.iter().map(|(at, changes)| (shard, Record::Write { at: *at, changes: changes.clone() })).collect();
         self.core.pipeline.submit(Job::plain(frame).buffered()).await?;
         let mut hidden = Vec::new();
         for change in records.into_values().flatten() {
-            if self.newest(group, change.relation, &change.key).await?.is_none() {
+            if self.newest(shard, change.relation, &change.key).await?.is_none() {
                 hidden.push(change);
             }
         }
-        let frame = if hidden.is_empty() { Frame::new() } else { vec![(group, Record::Write { at: STAMP, changes: hidden })] };
+        let frame = if hidden.is_empty() { Frame::new() } else { vec![(shard, Record::Write { at: STAMP, changes: hidden })] };
         self.core.pipeline.submit(Job::stamped(frame).holding(held, writing)).await?;
         Ok(())
     }
 
-    async fn newest(&self, group: GroupId, relation: RelationId, key: &[u8]) -> Result<Option<(Timestamp, Bytes)>> {
+    async fn newest(&self, shard: ShardId, relation: RelationId, key: &[u8]) -> Result<Option<(Timestamp, Bytes)>> {
         loop {
-            match self.core.engine.view(group).get(relation, key, Timestamp::MAX, None)? {
+            match self.core.engine.view(shard).get(relation, key, Timestamp::MAX, None)? {
                 ReadOutcome::Missing => return Ok(None),
                 ReadOutcome::Row { version, value } => return Ok(Some((version, value))),
                 ReadOutcome::Undecided(transaction) => self.core.resolve(transaction).await?,

@@ -45,7 +45,7 @@ impl Core {
             }
             let late = self.clock.unix_micros() - catalog::oracle::physical_micros(reached.watermark);
             let lag_ms = u64::try_from(late).unwrap_or(0) / 1_000;
-            let own = map.partitions.iter().zip(changes).filter(|(partition, _)| partition.worker == self.id);
+            let own = map.partitions.iter().zip(changes).filter(|(partition, _)| partition.group == self.id);
             lags.extend(own.map(|(partition, changes)| IndexLag {
                 index: index.oid,
                 source: partition.id,

@@ -138,7 +138,7 @@ impl LogReader {
                     None => {}
                 }
             }
-            Record::Write { .. } | Record::Metadata { .. } | Record::DropRange { .. } => {}
+            Record::Write { .. } | Record::Metadata { .. } | Record::DropRange { .. } | Record::Opaque(_) => {}
         }
         Ok(())
     }

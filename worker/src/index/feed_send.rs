@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use catalog::objects::PartitionMap;
 use catalog::state::CatalogState;
-use common::ids::{CatalogVersion, Oid, PartitionId, RelationId, Timestamp, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp};
 use partition::bounds::Bounds;
 use rpc::worker_api::{IndexFeedChange, IndexFeedRequest, PartitionRef};
 use storage::Change;
@@ -14,7 +14,7 @@ use storage::Change;
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
 use crate::index::entries::{Entry, EntryMaker};
-use crate::index::feed_target::SOURCE_GROUP;
+use crate::index::feed_target::SOURCE_SHARD;
 
 /// Changes of one message.
 const MESSAGE_CHANGES: usize = 4_096;
@@ -51,7 +51,7 @@ pub(crate) struct Sender {
     index: Oid,
     storage: RelationId,
     version: CatalogVersion,
-    receivers: BTreeMap<WorkerId, Receiver>,
+    receivers: BTreeMap<GroupId, Receiver>,
 }
 
 impl Sender {
@@ -78,7 +78,7 @@ impl Sender {
     pub(crate) async fn open(&mut self) -> Result<()> {
         let state = self.core.cache.current();
         let target = self.target(&state)?;
-        let owners: BTreeSet<WorkerId> = target.map.partitions.iter().map(|p| p.worker).collect();
+        let owners: BTreeSet<GroupId> = target.map.partitions.iter().map(|p| p.group).collect();
         for owner in owners {
             // Nobody has this watermark, so the receiver answers its own.
             let watermark = self.call(owner, self.request(Timestamp::MAX, Timestamp::MIN)).await?;
@@ -129,9 +129,9 @@ impl Sender {
     fn put(&mut self, target: &Target, at: Timestamp, entry: Entry, comes: bool) -> Result<()> {
         let partition = &target.map.partitions[target.bounds.route(&entry.key)];
         // A new owner: begin again with its watermark.
-        let receiver = self.receivers.get_mut(&partition.worker).ok_or(WorkerError::StaleMap)?;
+        let receiver = self.receivers.get_mut(&partition.group).ok_or(WorkerError::StaleMap)?;
         if at > receiver.watermark {
-            let partition = PartitionRef { id: partition.id, epoch: partition.epoch, group: partition.group };
+            let partition = PartitionRef { id: partition.id, epoch: partition.epoch, shard: partition.shard };
             let value = comes.then_some(entry.value);
             receiver.changes.push(IndexFeedChange { partition, at, key: entry.key, value });
         }
@@ -141,7 +141,7 @@ impl Sender {
 
     /// Sends what was added; with it, or alone, the receivers' new watermark.
     pub(crate) async fn send(&mut self, up_to: Option<Timestamp>) -> Result<()> {
-        let owners: Vec<WorkerId> = self.receivers.keys().copied().collect();
+        let owners: Vec<GroupId> = self.receivers.keys().copied().collect();
         for owner in owners {
             let Some(receiver) = self.receivers.get_mut(&owner) else { continue };
             let mut rest = std::mem::take(&mut receiver.changes);
@@ -173,7 +173,7 @@ impl Sender {
 
     /// Sends until the receiver has taken it: a receiver that was restarted may have fallen back to an older watermark, between which and the
     /// newer one there is nothing that it does not have.
-    async fn deliver(&self, owner: WorkerId, mut request: IndexFeedRequest) -> Result<Timestamp> {
+    async fn deliver(&self, owner: GroupId, mut request: IndexFeedRequest) -> Result<Timestamp> {
         let keep_place = request.up_to == request.after;
         for _ in 0..ATTEMPTS {
             let answer = self.call(owner, request.clone()).await?;
@@ -190,7 +190,7 @@ impl Sender {
 
     /// A request without changes.
     fn request(&self, after: Timestamp, up_to: Timestamp) -> IndexFeedRequest {
-        let source = (self.core.id, SOURCE_GROUP);
+        let source = (self.core.id, SOURCE_SHARD);
         IndexFeedRequest {
             catalog_version: self.version,
             index: self.index,
@@ -203,10 +203,10 @@ impl Sender {
         }
     }
 
-    async fn call(&self, owner: WorkerId, request: IndexFeedRequest) -> Result<Timestamp> {
+    async fn call(&self, owner: GroupId, request: IndexFeedRequest) -> Result<Timestamp> {
         let patience = if request.ends_rebuild { REBUILD_PATIENCE } else { ANSWER_PATIENCE };
-        let worker = self.core.directory.worker(owner)?;
-        let mut answer = worker.index_feed(request);
+        let group = self.core.directory.leader(owner)?;
+        let mut answer = group.index_feed(request);
         loop {
             match tokio::time::timeout(patience, &mut answer).await {
                 Ok(answer) => return Ok(answer?),

@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::error::SqlError;
-use common::ids::{GroupId, LogPosition, Oid, RelationId};
+use common::ids::{LogPosition, Oid, RelationId, ShardId};
 use rpc::worker_api::ReadAt;
 use storage::{Frame, Record};
 use tokio_util::sync::CancellationToken;
@@ -55,7 +55,7 @@ const OLD_WRITERS_LIMIT: Duration = Duration::from_secs(600);
 const SAVE_BYTES: u64 = 4 << 20;
 /// Bytes of the log that are read at once.
 pub(crate) const READ_BYTES: usize = 1 << 20;
-const FEEDS_GROUP: GroupId = GroupId(0);
+const FEEDS_SHARD: ShardId = ShardId(0);
 
 fn saved_key(storage: RelationId) -> Bytes {
     [b"index_feed/".as_slice(), &storage.0.to_be_bytes()].concat().into()
@@ -65,7 +65,7 @@ fn saved_key(storage: RelationId) -> Bytes {
 pub(crate) fn load(core: &Core) {
     let state = core.cache.current();
     for index in state.asynchronous_indexes() {
-        let stored = core.engine.metadata(FEEDS_GROUP, &saved_key(index.storage));
+        let stored = core.engine.metadata(FEEDS_SHARD, &saved_key(index.storage));
         if let Some(saved) = stored.and_then(|bytes| rmp_serde::from_slice::<Saved>(&bytes).ok()) {
             let saved = if saved.position < core.engine.log_start() { Saved::idle(true) } else { saved };
             core.feeds.kept.lock().insert(index.storage, saved);
@@ -209,7 +209,7 @@ impl Feed {
     async fn save(&self, saved: Saved) -> Result<()> {
         let value = rmp_serde::to_vec_named(&saved).map_err(|error| WorkerError::Background(error.to_string()))?;
         let record = Record::Metadata { key: saved_key(self.storage), value: Some(value.into()) };
-        self.core.pipeline.submit(Job::plain(vec![(FEEDS_GROUP, record)])).await?;
+        self.core.pipeline.submit(Job::plain(vec![(FEEDS_SHARD, record)])).await?;
         self.core.feeds.kept.lock().insert(self.storage, saved);
         Ok(())
     }
@@ -252,6 +252,7 @@ impl Feed {
         }
         let closing = core.timestamp().await?;
         core.pipeline.settle(closing).await;
+        core.pipeline.confirm().await?;
         // A commit in doubt may yet appear in the log, below the closed timestamp.
         core.refuse_in_doubt(self.storage, closing)?;
         if log.has_votes() {

@@ -1,6 +1,6 @@
 //! Asynchronous indexes, at the owner of the entries: takes batches of changes, and knows how far each source has come.
 //!
-//! A worker's log is one for all of its groups, so a source is a worker, named by its group 0. The watermark of an index and a source says: every
+//! A worker's log is one for all of its shards, so a source is a worker, named by its shard 0. The watermark of an index and a source says: every
 //! commit of that source at or below it has its entries here. Changes become durable in one frame with the watermark that they reach. A batch without changes
 //! moves the watermark in memory alone: after a restart an older one is answered, and the source goes on from there, as nothing lies between.
 //!
@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use catalog::objects::Index;
 use catalog::state::CatalogState;
-use common::ids::{CatalogVersion, GroupId, Oid, RelationId, Timestamp, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, RelationId, ShardId, Timestamp};
 use rpc::worker_api::IndexFeedRequest;
 use storage::{Change, Frame, Record};
 
@@ -27,17 +27,17 @@ use crate::index::entries::stored_key;
 use crate::index::watermarks::{Gap, Mark, Source, Turn};
 
 /// Where watermarks are kept.
-const MARKS_GROUP: GroupId = GroupId(0);
-/// The group that stands for a worker's whole log.
-pub(crate) const SOURCE_GROUP: GroupId = GroupId(0);
+const MARKS_SHARD: ShardId = ShardId(0);
+/// The shard that stands for a worker's whole log.
+pub(crate) const SOURCE_SHARD: ShardId = ShardId(0);
 /// The longest wait for freshness that a caller may ask for.
 const FRESH_WAIT_MAX: Duration = Duration::from_secs(60);
 
 const MARK_PREFIX: &[u8] = b"index_mark/";
 const GAP_PREFIX: &[u8] = b"index_gap/";
 
-fn metadata_key(prefix: &[u8], storage: RelationId, (worker, group): Source) -> Bytes {
-    [prefix, &storage.0.to_be_bytes(), &worker.0.to_be_bytes(), &group.0.to_be_bytes()].concat().into()
+fn metadata_key(prefix: &[u8], storage: RelationId, (group, shard): Source) -> Bytes {
+    [prefix, &storage.0.to_be_bytes(), &group.0.to_be_bytes(), &shard.0.to_be_bytes()].concat().into()
 }
 
 impl Core {
@@ -54,7 +54,7 @@ impl Core {
         }
         let (up_to, source, ends_rebuild) = (request.up_to.max(mark.watermark), request.source, request.ends_rebuild);
         let metadata =
-            |prefix, value| (MARKS_GROUP, Record::Metadata { key: metadata_key(prefix, index.storage, source), value: Some(value) });
+            |prefix, value| (MARKS_SHARD, Record::Metadata { key: metadata_key(prefix, index.storage, source), value: Some(value) });
         let mut frame = self.entries_frame(&state, &index, request)?;
         if ends_rebuild {
             self.remove_older_entries(&state, &index, source.0, up_to).await?;
@@ -79,7 +79,7 @@ impl Core {
         self: &Arc<Self>,
         state: &CatalogState,
         index: &Index,
-        source: WorkerId,
+        source: GroupId,
         snapshot: Timestamp,
     ) -> Result<()> {
         let table = state.table(index.table).ok_or(WorkerError::UnknownIndex(index.oid))?;
@@ -90,13 +90,13 @@ impl Core {
                 let entries = self.rows(index.storage, &partition, lo, Timestamp::MAX).await?;
                 let mut changes = Vec::new();
                 for (key, version, entry) in entries.rows {
-                    if version < snapshot && map.partitions[bounds.route(stored_key(&entry)?)].worker == source {
+                    if version < snapshot && map.partitions[bounds.route(stored_key(&entry)?)].group == source {
                         changes.push(Change { relation: index.storage, key, value: None, before: None });
                     }
                 }
                 if !changes.is_empty() {
                     // The frame with the watermark syncs it.
-                    self.pipeline.submit(Job::plain(vec![(partition.group, Record::Write { at: snapshot, changes })]).buffered()).await?;
+                    self.pipeline.submit(Job::plain(vec![(partition.shard, Record::Write { at: snapshot, changes })]).buffered()).await?;
                 }
                 from = entries.next;
             }
@@ -106,22 +106,22 @@ impl Core {
 
     fn entries_frame(&self, state: &CatalogState, index: &Index, request: IndexFeedRequest) -> Result<Frame> {
         let mut checked = BTreeSet::new();
-        let mut records: BTreeMap<(GroupId, Timestamp), Vec<Change>> = BTreeMap::new();
+        let mut records: BTreeMap<(ShardId, Timestamp), Vec<Change>> = BTreeMap::new();
         for change in request.changes {
             if checked.insert(change.partition.id) {
                 self.check(state, index.storage, change.partition)?;
             }
             let entry = Change { relation: index.storage, key: change.key, value: change.value, before: None };
-            records.entry((change.partition.group, change.at)).or_default().push(entry);
+            records.entry((change.partition.shard, change.at)).or_default().push(entry);
         }
-        Ok(records.into_iter().map(|((group, at), changes)| (group, Record::Write { at, changes })).collect())
+        Ok(records.into_iter().map(|((shard, at), changes)| (shard, Record::Write { at, changes })).collect())
     }
 
     /// The watermark of an index and a source, read from disk the first time.
     fn mark(&self, storage: RelationId, source: Source) -> Mark {
         let mut known = self.marks.known.lock();
         let mark = known.entry((storage, source)).or_insert_with(|| {
-            let stored = |prefix| self.engine.metadata(MARKS_GROUP, &metadata_key(prefix, storage, source));
+            let stored = |prefix| self.engine.metadata(MARKS_SHARD, &metadata_key(prefix, storage, source));
             let at = stored(MARK_PREFIX).and_then(|bytes| bytes.as_ref().try_into().ok()).map_or(0, u64::from_be_bytes);
             let gap = stored(GAP_PREFIX).and_then(|bytes| Gap::decode(&bytes)).unwrap_or_default();
             Mark { watermark: Timestamp(at), gap, turn: Turn::default() }
@@ -165,6 +165,6 @@ impl Core {
             return BTreeSet::new();
         }
         let map = state.table(index.table).and_then(|table| state.partition_map(table.storage));
-        map.iter().flat_map(|map| &map.partitions).map(|p| (p.worker, SOURCE_GROUP)).collect()
+        map.iter().flat_map(|map| &map.partitions).map(|p| (p.group, SOURCE_SHARD)).collect()
     }
 }

@@ -6,11 +6,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::ids::{GroupId, RelationId, Timestamp, WorkerId};
+use common::ids::{GroupId, RelationId, ShardId, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-pub(super) type Source = (WorkerId, GroupId);
+pub(super) type Source = (GroupId, ShardId);
 
 /// The lock of who takes a batch for an index from a source.
 pub(super) type Turn = Arc<tokio::sync::Mutex<()>>;

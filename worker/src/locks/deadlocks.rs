@@ -12,7 +12,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::WorkerId;
+use common::ids::GroupId;
 use rpc::locks::{EndOfWait, HeldLock, LockMode, LockOwner, LockTarget, LockWaiter, WaitTicket};
 use rpc::worker_api::WorkerApi;
 use tokio_util::sync::CancellationToken;
@@ -26,7 +26,7 @@ const CONFIRM_PAUSE: Duration = Duration::from_millis(20);
 const ASK_LIMIT: Duration = Duration::from_millis(500);
 
 /// A wait, and the worker where it is.
-type Wait = (WorkerId, LockWaiter);
+type Wait = (GroupId, LockWaiter);
 
 /// Looks for deadlocks of those who have waited long, until `stop`.
 pub(crate) async fn watch(core: Arc<Core>, stop: CancellationToken) {
@@ -39,7 +39,7 @@ pub(crate) async fn watch(core: Arc<Core>, stop: CancellationToken) {
 
 async fn look(core: &Arc<Core>, due: &[WaitTicket]) {
     let first = all_waits(core).await;
-    let starts = first.iter().filter(|(worker, wait)| *worker == core.id && due.contains(&wait.ticket));
+    let starts = first.iter().filter(|(group, wait)| *group == core.id && due.contains(&wait.ticket));
     let cycles = cycles(&first, starts.map(|(_, wait)| Session::of(wait.owner)));
     if cycles.is_empty() {
         return;
@@ -47,24 +47,24 @@ async fn look(core: &Arc<Core>, due: &[WaitTicket]) {
     tokio::time::sleep(CONFIRM_PAUSE).await;
     let second = all_waits(core).await;
     for cycle in cycles.into_iter().filter(|cycle| is_still_there(cycle, &second)) {
-        let Some((worker, victim)) = cycle.iter().max_by_key(|(_, wait)| age(wait.owner)) else { continue };
+        let Some((group, victim)) = cycle.iter().max_by_key(|(_, wait)| age(wait.owner)) else { continue };
         tracing::info!(session = victim.owner.session, waiting = cycle.len(), "a deadlock is ended");
         let why = EndOfWait::Deadlock(describe(&cycle));
-        if *worker == core.id {
+        if *group == core.id {
             core.locks.end_wait(victim.ticket, why);
-        } else if let Ok(api) = core.directory.worker(*worker)
+        } else if let Ok(api) = core.directory.leader(*group)
             && let Err(error) = api.end_wait(victim.ticket, why).await
         {
-            tracing::warn!(%worker, %error, "a deadlock could not be ended");
+            tracing::warn!(%group, %error, "a deadlock could not be ended");
         }
     }
 }
 
 async fn all_waits(core: &Arc<Core>) -> Vec<Wait> {
     let state = core.cache.current();
-    let others = state.workers().map(|worker| worker.id).filter(|id| *id != core.id);
+    let others = state.groups().map(|group| group.id).filter(|id| *id != core.id);
     let asked = others.map(|id| {
-        let api: Result<Arc<dyn WorkerApi>, _> = core.directory.worker(id);
+        let api: Result<Arc<dyn WorkerApi>, _> = core.directory.leader(id);
         async move {
             let waits = async { api?.lock_waits().await };
             let waits = tokio::time::timeout(ASK_LIMIT, waits).await.ok().and_then(Result::ok).unwrap_or_default();
@@ -155,9 +155,9 @@ fn way_back(reached_by: &HashMap<Session, &Wait>, start: Session) -> Vec<Wait> {
 /// Whether each wait of a cycle still waits for the session behind the next one.
 fn is_still_there(cycle: &[Wait], waits: &[Wait]) -> bool {
     (0..cycle.len()).all(|at| {
-        let (worker, wait) = &cycle[at];
+        let (group, wait) = &cycle[at];
         let next = Session::of(cycle[(at + 1) % cycle.len()].1.owner);
-        let now = waits.iter().find(|(w, now)| w == worker && now.ticket == wait.ticket);
+        let now = waits.iter().find(|(w, now)| w == group && now.ticket == wait.ticket);
         now.is_some_and(|(_, now)| now.blockers.iter().any(|blocker| Session::of(*blocker) == next))
     })
 }
@@ -241,10 +241,10 @@ mod tests {
         LockOwner { session: n, transaction: Some(TransactionId(u64::from(n.cast_unsigned()))) }
     }
 
-    fn wait(worker: u32, ticket: WaitTicket, who: i32, blockers: &[i32]) -> Wait {
+    fn wait(group: u32, ticket: WaitTicket, who: i32, blockers: &[i32]) -> Wait {
         let blockers = blockers.iter().map(|n| owner(*n)).collect();
         let (target, mode) = (LockTarget::Row(RelationId(1)), LockMode::ForUpdate);
-        (WorkerId(worker), LockWaiter { ticket, owner: owner(who), target, mode, waited_ms: 0, blockers })
+        (GroupId(group), LockWaiter { ticket, owner: owner(who), target, mode, waited_ms: 0, blockers })
     }
 
     fn sessions(cycle: &[Wait]) -> Vec<i32> {

@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::ids::{GroupId, OwnWrites, RelationId, Timestamp, TransactionId};
+use common::ids::{OwnWrites, RelationId, ShardId, Timestamp, TransactionId};
 use partition::range::{KeyRange, successor};
 use rpc::worker_api::{FoundRow, GetRequest, LockMode, LockRequest, RangeRequest, RangeResponse, ReadAt};
 use storage::{Engine, ReadOutcome, ScanEnd, ScanRange};
@@ -45,14 +45,14 @@ impl Core {
     pub(crate) async fn get(self: &Arc<Self>, request: GetRequest) -> Result<Vec<Option<FoundRow>>> {
         let GetRequest { context, relation, partition, keys } = request;
         self.admit_reads(&context, relation, partition).await?;
-        let reader = self.run(relation, context.at, KeyReader::new(partition.group, relation, context.own, keys)).await?;
+        let reader = self.run(relation, context.at, KeyReader::new(partition.shard, relation, context.own, keys)).await?;
         self.require_known(&context)?;
         Ok(reader.rows)
     }
 
     /// The newest rows of those keys of a request that it has locked.
     pub(crate) async fn get_locked(self: &Arc<Self>, request: &LockRequest, keys: Vec<Bytes>) -> Result<Vec<Option<FoundRow>>> {
-        let reader = KeyReader::new(request.partition.group, request.relation, Some(OwnWrites::all(request.transaction)), keys);
+        let reader = KeyReader::new(request.partition.shard, request.relation, Some(OwnWrites::all(request.transaction)), keys);
         let reader = match request.mode {
             // The one mode under which others commit to these rows.
             LockMode::ForKeyShare => self.run(request.relation, ReadAt::Newest, reader).await?,
@@ -123,7 +123,7 @@ impl Core {
         read(reader.is_short(), move || reader.go_on(&engine, at).map(|undecided| (reader, undecided))).await
     }
 
-    /// Keeps a request within its partition: other partitions of the relation may lie beside it in the same group.
+    /// Keeps a request within its partition: other partitions of the relation may lie beside it in the same shard.
     fn clip(&self, request: &mut RangeRequest) {
         let state = self.cache.current();
         let (Some(map), Some(bounds)) = (state.partition_map(request.relation), state.bounds(request.relation)) else { return };
@@ -135,7 +135,7 @@ impl Core {
 
 /// Reads rows by key.
 struct KeyReader {
-    group: GroupId,
+    shard: ShardId,
     relation: RelationId,
     own: Option<OwnWrites>,
     keys: Vec<Bytes>,
@@ -144,8 +144,8 @@ struct KeyReader {
 }
 
 impl KeyReader {
-    fn new(group: GroupId, relation: RelationId, own: Option<OwnWrites>, keys: Vec<Bytes>) -> Self {
-        Self { group, relation, own, rows: Vec::with_capacity(keys.len()), keys }
+    fn new(shard: ShardId, relation: RelationId, own: Option<OwnWrites>, keys: Vec<Bytes>) -> Self {
+        Self { shard, relation, own, rows: Vec::with_capacity(keys.len()), keys }
     }
 }
 
@@ -155,7 +155,7 @@ impl Reader for KeyReader {
     }
 
     fn go_on(&mut self, engine: &Engine, at: Timestamp) -> Result<Option<TransactionId>> {
-        let view = engine.view(self.group);
+        let view = engine.view(self.shard);
         for key in &self.keys[self.rows.len()..] {
             self.rows.push(match view.get(self.relation, key, at, self.own)? {
                 ReadOutcome::Missing => None,
@@ -192,7 +192,7 @@ impl Reader for RangeReader {
         };
         let range = ScanRange { relation: request.relation, lo: &lo, hi: hi.as_deref(), reverse: request.reverse };
         let mut bytes = response.rows.iter().map(|(key, found)| key.len() + found.row.len()).sum::<usize>();
-        let end = engine.view(request.partition.group).scan(range, at, request.context.own, &mut |key, version, value| {
+        let end = engine.view(request.partition.shard).scan(range, at, request.context.own, &mut |key, version, value| {
             if response.rows.len() >= *limit || bytes > RANGE_BYTES_MAX {
                 response.more = true;
                 return ControlFlow::Break(());
@@ -250,7 +250,7 @@ fn rows_from(
     let mut rows: Vec<(Bytes, Timestamp, Bytes)> = Vec::new();
     let mut bytes = 0;
     let range = ScanRange { relation, lo, hi: partition.range.hi.as_deref(), reverse: false };
-    let end = engine.view(partition.group).scan(range, at, None, &mut |key, version, row| {
+    let end = engine.view(partition.shard).scan(range, at, None, &mut |key, version, row| {
         bytes += key.len() + row.len();
         rows.push((Bytes::copy_from_slice(key), version, Bytes::copy_from_slice(row)));
         if rows.len() < CHUNK_ROWS && bytes < CHUNK_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }

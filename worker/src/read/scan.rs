@@ -15,7 +15,7 @@ use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
 use common::error::{Report, SqlError};
-use common::ids::{GroupId, OwnWrites, RelationId, Timestamp, TransactionId};
+use common::ids::{OwnWrites, RelationId, ShardId, Timestamp, TransactionId};
 use common::row::encode_row;
 use datafusion::error::DataFusionError;
 use datafusion::execution::memory_pool::MemoryConsumer;
@@ -88,7 +88,7 @@ impl StorageScan {
                 }
             };
             let progress = Progress::new(whole(&lo, &hi));
-            let place = Place { group: piece.partition.group, lo, hi, progress };
+            let place = Place { shard: piece.partition.shard, lo, hi, progress };
             if spec.reverse { places.push_front(place) } else { places.push_back(place) }
         }
         let columns = Columns::new(spec, schema)?;
@@ -178,7 +178,7 @@ fn to_datafusion(error: WorkerError) -> DataFusionError {
 
 /// What remains to be read of one piece.
 struct Place {
-    group: GroupId,
+    shard: ShardId,
     lo: Bytes,
     hi: Option<Bytes>,
     progress: Progress,
@@ -198,7 +198,7 @@ struct Scan {
     /// The key space of the local index through which rows are found.
     index: Option<RelationId>,
     places: VecDeque<Place>,
-    /// Of the first place's group: one state for the whole piece, whatever it reads at.
+    /// Of the first place's shard: one state for the whole piece, whatever it reads at.
     view: Option<View>,
     context: ReadContext,
     /// Where it reads, once all that it must see is there.
@@ -300,7 +300,7 @@ impl Scan {
         let at = self.at();
         let Some(place) = self.places.front_mut() else { return Ok(ScanEnd::Done) };
         let is_new = self.view.is_none();
-        let view = self.view.get_or_insert_with(|| self.core.engine.view(place.group));
+        let view = self.view.get_or_insert_with(|| self.core.engine.view(place.shard));
         if is_new {
             self.core.refuse_old(at)?;
         }

@@ -75,7 +75,7 @@ fn count(core: &Core, relation: RelationId, partition: &OwnedPartition) {
 
 /// Counts some rows; answers where to go on. A transaction that is not decided is taken as committed: this is an estimate.
 fn count_chunk(core: &Core, relation: RelationId, partition: &OwnedPartition, lo: &[u8]) -> Result<(PartitionSize, Option<Bytes>)> {
-    let view = core.engine.view(partition.group);
+    let view = core.engine.view(partition.shard);
     let range = ScanRange { relation, lo, hi: partition.range.hi.as_deref(), reverse: false };
     let mut own = None;
     for _ in 0..UNDECIDED_MAX {

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::ids::{GroupId, RelationId, TransactionId};
+use common::ids::{RelationId, ShardId, TransactionId};
 use rpc::locks::LockMode;
 use serde::{Deserialize, Serialize};
 use storage::{Engine, Record};
@@ -22,7 +22,7 @@ use crate::txn::plan::Plan;
 /// Memory for the keys of one transaction.
 const KEY_BYTES_MAX: usize = 1 << 20;
 /// Whose metadata they are.
-const LOCKS_GROUP: GroupId = GroupId(0);
+const LOCKS_SHARD: ShardId = ShardId(0);
 
 #[derive(PartialEq, Eq, Debug, Serialize, Deserialize)]
 enum Lock {
@@ -81,24 +81,24 @@ impl ExplicitLocks {
     }
 
     /// The record that goes with the prepare, if there are any.
-    pub(crate) fn save(&mut self, id: TransactionId) -> Result<Option<(GroupId, Record)>> {
+    pub(crate) fn save(&mut self, id: TransactionId) -> Result<Option<(ShardId, Record)>> {
         if self.locks.is_empty() {
             return Ok(None);
         }
         let locks: Vec<&Lock> = self.locks.iter().map(|(_, lock)| lock).collect();
         let value = rmp_serde::to_vec_named(&locks).map_err(|error| WorkerError::Background(error.to_string()))?;
         self.is_saved = true;
-        Ok(Some((LOCKS_GROUP, Record::Metadata { key: saved_key(id), value: Some(value.into()) })))
+        Ok(Some((LOCKS_SHARD, Record::Metadata { key: saved_key(id), value: Some(value.into()) })))
     }
 
     /// The record that goes with the decision, if they were saved.
-    pub(crate) fn removal(&self, id: TransactionId) -> Option<(GroupId, Record)> {
-        self.is_saved.then(|| (LOCKS_GROUP, Record::Metadata { key: saved_key(id), value: None }))
+    pub(crate) fn removal(&self, id: TransactionId) -> Option<(ShardId, Record)> {
+        self.is_saved.then(|| (LOCKS_SHARD, Record::Metadata { key: saved_key(id), value: None }))
     }
 
     /// What was saved with a prepare.
     pub(crate) fn load(engine: &Engine, id: TransactionId) -> Result<Self> {
-        let Some(saved) = engine.metadata(LOCKS_GROUP, &saved_key(id)) else { return Ok(Self::default()) };
+        let Some(saved) = engine.metadata(LOCKS_SHARD, &saved_key(id)) else { return Ok(Self::default()) };
         let locks: Vec<Lock> = rmp_serde::from_slice(&saved)
             .map_err(|error| WorkerError::Background(format!("the locks of prepared transaction {id} cannot be read: {error}")))?;
         Ok(Self { locks: locks.into_iter().map(|lock| (0, lock)).collect(), is_saved: true, key_bytes: 0 })

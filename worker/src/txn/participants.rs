@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
-use common::ids::{PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{GroupId, PartitionId, RelationId, Timestamp, TransactionId};
 use parking_lot::Mutex;
 use rpc::worker_api::Outcome;
 use tokio::sync::watch;
@@ -69,7 +69,7 @@ struct Possessions {
     heard: Duration,
     /// Something of it is in the log.
     has_written: bool,
-    participants: Vec<WorkerId>,
+    participants: Vec<GroupId>,
 }
 
 /// One transaction here.
@@ -236,11 +236,11 @@ impl Participant {
         self.possessions.lock().has_written = true;
     }
 
-    pub(crate) fn others(&self, me: WorkerId) -> Vec<WorkerId> {
-        self.possessions.lock().participants.iter().copied().filter(|worker| *worker != me).collect()
+    pub(crate) fn others(&self, me: GroupId) -> Vec<GroupId> {
+        self.possessions.lock().participants.iter().copied().filter(|group| *group != me).collect()
     }
 
-    pub(crate) fn set_participants(&self, participants: Vec<WorkerId>) {
+    pub(crate) fn set_participants(&self, participants: Vec<GroupId>) {
         self.possessions.lock().participants = participants;
     }
 }
@@ -267,6 +267,11 @@ impl Participants {
     /// One that is here.
     pub(crate) fn get(&self, id: TransactionId) -> Option<Arc<Participant>> {
         self.live.lock().get(&id).cloned()
+    }
+
+    /// Whether none is here.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.live.lock().is_empty()
     }
 
     /// All that are here.

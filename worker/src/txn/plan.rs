@@ -1,8 +1,8 @@
-//! The changes that a write request amounts to, by group: its rows and their local index entries. [`super::writes`] computes them.
+//! The changes that a write request amounts to, by shard: its rows and their local index entries. [`super::writes`] computes them.
 
 use std::collections::BTreeMap;
 
-use common::ids::{GroupId, PartitionId, RelationId};
+use common::ids::{PartitionId, RelationId, ShardId};
 use storage::{Change, Frame, Record};
 
 use crate::sizes::SizeChange;
@@ -11,30 +11,30 @@ use crate::txn::validator::KeySets;
 /// What a request comes to.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
-    pub(super) groups: BTreeMap<GroupId, Vec<Change>>,
+    pub(super) shards: BTreeMap<ShardId, Vec<Change>>,
     pub(crate) sizes: Vec<(PartitionId, SizeChange)>,
 }
 
 impl Plan {
     /// Whether there is nothing to write.
     pub(crate) fn is_empty(&self) -> bool {
-        self.groups.is_empty()
+        self.shards.is_empty()
     }
 
     /// Adds the keys that it writes.
     pub(crate) fn add_keys(&self, keys: &mut KeySets) {
-        for change in self.groups.values().flatten() {
+        for change in self.shards.values().flatten() {
             keys.add_key(change.relation, &change.key);
         }
     }
 
     /// Whether it writes this key.
     pub(crate) fn writes(&self, relation: RelationId, key: &[u8]) -> bool {
-        self.groups.values().flatten().any(|change| change.relation == relation && change.key == key)
+        self.shards.values().flatten().any(|change| change.relation == relation && change.key == key)
     }
 
-    /// As a frame of one record for each group.
+    /// As a frame of one record for each shard.
     pub(crate) fn frame(self, record: impl Fn(Vec<Change>) -> Record) -> Frame {
-        self.groups.into_iter().map(|(group, changes)| (group, record(changes))).collect()
+        self.shards.into_iter().map(|(shard, changes)| (shard, record(changes))).collect()
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::fail_point;
-use common::ids::{CatalogVersion, GroupId, Timestamp, TransactionId};
+use common::ids::{CatalogVersion, ShardId, Timestamp, TransactionId};
 use rpc::locks::{LockMode, LockWait, WaitLimit};
 use rpc::worker_api::{
     CommitRequest, CommitResponse, LockRequest, LockedRow, Outcome, PartitionWrites, PrepareRequest, PrepareResponse, UndoRequest,
@@ -24,7 +24,7 @@ use crate::txn::plan::Plan;
 use crate::txn::writes::{Planned, plan};
 
 /// Where the log says what is about a transaction as a whole.
-const TRANSACTIONS_GROUP: GroupId = GroupId(0);
+const TRANSACTIONS_SHARD: ShardId = ShardId(0);
 /// How long a reader waits for the coordinator's decision before it asks the participants.
 const READER_PATIENCE: Duration = Duration::from_millis(500);
 /// How long a vote waits for its decision before this worker asks the other participants.
@@ -151,7 +151,7 @@ impl Core {
         participant.set_undone(after, stage);
         let mut at = after;
         if participant.has_written() {
-            let frame = vec![(TRANSACTIONS_GROUP, Record::Undo { transaction, after, at: STAMP })];
+            let frame = vec![(TRANSACTIONS_SHARD, Record::Undo { transaction, after, at: STAMP })];
             at = self.pipeline.submit(going_on(&participant, frame)).await?;
         }
         // Not before: others may write these rows now.
@@ -171,14 +171,19 @@ impl Core {
         participant.add_sizes(Timestamp::MAX, std::mem::take(&mut plan.sizes));
         let frame = if participant.has_written() {
             let mut frame = provisional(&participant, plan);
-            frame.push((TRANSACTIONS_GROUP, Record::Decide { transaction: id, outcome: Some(STAMP) }));
+            frame.push((TRANSACTIONS_SHARD, Record::Decide { transaction: id, outcome: Some(STAMP) }));
             frame
         } else if plan.is_empty() {
             let at = self.timestamp().await?;
             self.participants.end(&participant, Outcome::Committed(at));
             return Ok(CommitResponse::Committed(at));
         } else {
-            plan.frame(|changes| Record::Write { at: STAMP, changes })
+            let mut frame = plan.frame(|changes| Record::Write { at: STAMP, changes });
+            // The next leader must be able to say that it has committed.
+            frame.extend(
+                self.pipeline.is_replicated().then_some((TRANSACTIONS_SHARD, Record::Decide { transaction: id, outcome: Some(STAMP) })),
+            );
+            frame
         };
         participant.set_phase(Phase::Busy);
         let core = Arc::clone(self);
@@ -222,7 +227,7 @@ impl Core {
         let (transaction, participants) = (request.transaction, request.participants);
         participant.set_participants(participants.clone());
         frame.extend(participant.with_explicit_locks(|locks| locks.save(transaction))?);
-        frame.push((TRANSACTIONS_GROUP, Record::Prepare { transaction, at: STAMP, participants }));
+        frame.push((TRANSACTIONS_SHARD, Record::Prepare { transaction, at: STAMP, participants }));
         participant.set_written();
         participant.set_phase(Phase::Busy);
         let now = self.clock.monotonic();
@@ -258,8 +263,24 @@ impl Core {
         }
     }
 
+    /// Aborts a transaction without its coordinator, unless its prepare gets ahead of that.
+    pub(crate) async fn abort_unless_prepared(self: &Arc<Self>, participant: &Arc<Participant>) -> Result<()> {
+        participant.aborting.cancel();
+        let _turn = participant.turn.lock().await;
+        if participant.not_busy().await == Phase::Open { self.put_end(participant, Outcome::Aborted, false).await } else { Ok(()) }
+    }
+
     /// See [`rpc::worker_api::WorkerApi::vote_of`].
     pub(crate) async fn vote_of(self: &Arc<Self>, id: TransactionId) -> Result<Vote> {
+        let may_be_forgotten = self.pipeline.is_replicated()
+            && self.engine.transaction_state(id) == TransactionState::Unknown
+            && id.0 < self.engine.oldest_snapshot().0
+            && self.participants.get(id).is_none();
+        let vote = self.vote_or_forbid(id).await?;
+        Ok(if may_be_forgotten && vote == Vote::Forbidden { Vote::Forgotten } else { vote })
+    }
+
+    async fn vote_or_forbid(self: &Arc<Self>, id: TransactionId) -> Result<Vote> {
         let Ok(participant) = self.participants.enter(id, self.clock.monotonic(), || self.is_undecided(id)) else {
             return Ok(match self.engine.transaction_state(id) {
                 TransactionState::Committed(at) => Vote::Decided(Outcome::Committed(at)),
@@ -314,12 +335,12 @@ impl Core {
     }
 
     /// Learns the outcome from the other participants, and applies it here.
-    async fn ask(self: &Arc<Self>, participant: &Arc<Participant>) -> Result<()> {
+    pub(crate) async fn ask(self: &Arc<Self>, participant: &Arc<Participant>) -> Result<()> {
         let _asking = participant.asking.lock().await;
         let Phase::Prepared(own) = participant.phase() else { return Ok(()) };
         let others = participant.others(self.id);
-        let votes = futures::future::join_all(others.into_iter().map(|worker| {
-            let found = self.directory.worker(worker);
+        let votes = futures::future::join_all(others.into_iter().map(|group| {
+            let found = self.directory.leader(group);
             async move { found?.vote_of(participant.id).await }
         }))
         .await;
@@ -328,7 +349,7 @@ impl Core {
             match vote {
                 Ok(Vote::Prepared(other)) => at = at.max(other),
                 Ok(Vote::Decided(decided)) => outcome = Some(decided),
-                Ok(Vote::Forbidden) => outcome = Some(Outcome::Aborted),
+                Ok(Vote::Forbidden | Vote::Forgotten) => outcome = Some(Outcome::Aborted),
                 Err(error) => missing = Some(error),
             }
         }
@@ -352,7 +373,7 @@ impl Core {
             match participant.phase() {
                 Phase::Open if is_gone || silent(&participant, IDLE_LIMIT) => {
                     tracing::info!(id = %participant.id, "a transaction is aborted: its coordinator is silent");
-                    if let Err(error) = self.decide(participant.id, Outcome::Aborted).await {
+                    if let Err(error) = self.abort_unless_prepared(&participant).await {
                         tracing::warn!(id = %participant.id, %error, "a transaction could not be aborted");
                     }
                 }
@@ -444,6 +465,10 @@ impl Core {
         if let Outcome::Committed(at) = outcome {
             self.pipeline.announce_commit(at);
         }
+        if !durable && self.pipeline.is_replicated() {
+            self.end_unlogged(participant, outcome);
+            return Ok(());
+        }
         let job = Job::plain(decision_frame(participant, outcome));
         let (core, ended) = (Arc::clone(self), Arc::clone(participant));
         participant.set_phase(Phase::Busy);
@@ -466,7 +491,10 @@ impl Core {
     fn end_unlogged(&self, participant: &Participant, outcome: Outcome) {
         if self.engine.transaction_state(participant.id) != TransactionState::Unknown {
             self.pipeline.defer(decision_frame(participant, outcome));
-            self.engine.assume_decided(participant.id, commit_timestamp(outcome));
+            // A prepare that this worker does not know to be made may still commit under the next leader.
+            if matches!(participant.phase(), Phase::Prepared(_) | Phase::Busy) {
+                self.engine.assume_decided(participant.id, commit_timestamp(outcome));
+            }
         }
         self.end(participant, outcome);
     }
@@ -491,12 +519,12 @@ fn provisional(participant: &Participant, plan: Plan) -> Frame {
 }
 
 pub(crate) fn abort_frame(transaction: TransactionId) -> Frame {
-    vec![(TRANSACTIONS_GROUP, Record::Decide { transaction, outcome: None })]
+    vec![(TRANSACTIONS_SHARD, Record::Decide { transaction, outcome: None })]
 }
 
 fn decision_frame(participant: &Participant, outcome: Outcome) -> Frame {
     let transaction = participant.id;
-    let mut frame = vec![(TRANSACTIONS_GROUP, Record::Decide { transaction, outcome: commit_timestamp(outcome) })];
+    let mut frame = vec![(TRANSACTIONS_SHARD, Record::Decide { transaction, outcome: commit_timestamp(outcome) })];
     frame.extend(participant.with_explicit_locks(|locks| locks.removal(transaction)));
     frame
 }

@@ -1,5 +1,6 @@
-//! What the worker does about transactions that its log has left undecided, after a restart.
+//! What the worker does about transactions that its log has left undecided, after a restart or a failover.
 
+use crate::read::read;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,8 @@ impl Core {
     /// Takes up what was open when the worker stopped: transactions without a prepare are aborted, the others get their locks back.
     pub(crate) async fn recover_transactions(self: &Arc<Self>) -> Result<()> {
         let mut prepared = Vec::new();
-        for recovered in self.engine.recovered() {
+        let engine = Arc::clone(&self.engine);
+        for recovered in read(false, move || Ok(engine.recovered()?)).await? {
             match &recovered.state {
                 TransactionState::Open => {
                     self.participants.forbid(recovered.id);
@@ -88,6 +90,7 @@ impl Core {
         let up_to = undecided.min().unwrap_or(now).min(now);
         // Decisions are appended without a sync. After a crash this worker would ask for one that the others have forgotten.
         self.pipeline.sync().await?;
+        self.pipeline.confirm().await?;
         if self.pipeline.has_doubts() { Err(WorkerError::InDoubt) } else { Ok(up_to) }
     }
 }

@@ -90,7 +90,7 @@ impl Core {
     ) -> Result<()> {
         let range = ScanRange { relation: part.relation, lo, hi, reverse: false };
         let mut failure = None;
-        let end = self.engine.view(part.partition.group).scan(range, snapshot, None, &mut |_, _, entry| match stored_key(entry) {
+        let end = self.engine.view(part.partition.shard).scan(range, snapshot, None, &mut |_, _, entry| match stored_key(entry) {
             Ok(key) => {
                 keys.add_key(table, key);
                 std::ops::ControlFlow::Continue(())
@@ -109,7 +109,7 @@ impl Core {
 
     fn unchanged(&self, validation: &Validation, keys: &KeySets, id: TransactionId) -> Result<bool> {
         for part in &validation.reads {
-            let view = self.engine.view(part.partition.group);
+            let view = self.engine.view(part.partition.shard);
             for (lo, hi) in places(part) {
                 let range = ScanRange { relation: part.relation, lo: &lo, hi: hi.as_deref(), reverse: false };
                 if view.has_changed(range, validation.snapshot, id)? {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::state::CatalogState;
-use common::ids::{GroupId, Oid, OwnWrites, RelationId, Timestamp, TransactionId};
+use common::ids::{Oid, OwnWrites, RelationId, ShardId, Timestamp, TransactionId};
 use rpc::locks::{LockMode, LockWait};
 use rpc::worker_api::{PartitionWrites, Precondition, RowWrite, WriteOutcome};
 use storage::{Change, Engine, Gap, ReadOutcome};
@@ -57,7 +57,7 @@ impl Target {
 
 /// What becomes of one index entry.
 struct Edit {
-    group: GroupId,
+    shard: ShardId,
     value: Option<Bytes>,
     /// For an entry that comes: whose it is.
     row: Bytes,
@@ -184,8 +184,8 @@ impl Planner {
         }
     }
 
-    fn read(&self, group: GroupId, relation: RelationId, key: &[u8]) -> Result<ReadOutcome> {
-        Ok(self.engine.view(group).get(relation, key, Timestamp::MAX, self.own.map(OwnWrites::all))?)
+    fn read(&self, shard: ShardId, relation: RelationId, key: &[u8]) -> Result<ReadOutcome> {
+        Ok(self.engine.view(shard).get(relation, key, Timestamp::MAX, self.own.map(OwnWrites::all))?)
     }
 
     /// The rows' own changes, and the index entries that follow from them.
@@ -212,7 +212,7 @@ impl Planner {
             }
         }
         if self.repeats {
-            self.plan.groups.values_mut().for_each(keep_last);
+            self.plan.shards.values_mut().for_each(keep_last);
         }
         Ok(Step::Done(()))
     }
@@ -226,7 +226,7 @@ impl Planner {
     ) -> Result<Step<()>> {
         let mut size = SizeChange::default();
         // The rows are locked: what is committed of them stays as it is.
-        let (view, mut gap) = (self.engine.view(part.partition.group), Gap::default());
+        let (view, mut gap) = (self.engine.view(part.partition.shard), Gap::default());
         let reader = (Timestamp::MAX, self.own.map(OwnWrites::all));
         for (write_at, write) in (0_u32..).zip(&part.writes) {
             let at = (part_at, write_at);
@@ -263,7 +263,7 @@ impl Planner {
             }
             let before = if target.is_fed { old } else { None };
             let change = Change { relation: part.relation, key: write.key.clone(), value: write.row.clone(), before };
-            self.plan.groups.entry(part.partition.group).or_default().push(change);
+            self.plan.shards.entry(part.partition.shard).or_default().push(change);
         }
         self.plan.sizes.push((part.partition.id, size));
         Ok(Step::Done(()))
@@ -284,8 +284,8 @@ impl Planner {
         if old == new {
             return Ok(None);
         }
-        let group = part.partition.group;
-        let edit = |value, unique| Edit { group, value, row: row_key.clone(), at, index: maker.oid, unique };
+        let shard = part.partition.shard;
+        let edit = |value, unique| Edit { shard, value, row: row_key.clone(), at, index: maker.oid, unique };
         let same_key = matches!((&old, &new), (Some(old), Some(new)) if old.key == new.key);
         if let Some(Entry { key, unique, .. }) = old.filter(|_| !same_key) {
             let place = (maker.storage, key);
@@ -319,7 +319,7 @@ impl Planner {
             if !edit.unique || edit.value.is_none() || self.removed.contains(&(*relation, key.clone())) {
                 continue;
             }
-            match self.read(edit.group, *relation, key)? {
+            match self.read(edit.shard, *relation, key)? {
                 ReadOutcome::Missing => {}
                 ReadOutcome::Undecided(transaction) => return Ok(Step::Undecided(transaction)),
                 ReadOutcome::Row { value, .. } => {
@@ -337,7 +337,7 @@ impl Planner {
     fn add_edits(&mut self) {
         for ((relation, key), edit) in std::mem::take(&mut self.edits) {
             let change = Change { relation, key, value: edit.value, before: None };
-            self.plan.groups.entry(edit.group).or_default().push(change);
+            self.plan.shards.entry(edit.shard).or_default().push(change);
         }
     }
 }

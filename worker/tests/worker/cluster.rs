@@ -117,7 +117,7 @@ impl Cluster {
         let mut last = None;
         for _ in 0..200 {
             let data = self.dir.path().join(format!("w{number}"));
-            let mut options = EngineOptions { groups: 2, ..EngineOptions::new(data) };
+            let mut options = EngineOptions { shards: 2, ..EngineOptions::new(data) };
             if let Some(disks) = &self.disks {
                 let disk = FaultDisk::new();
                 disks.lock().insert(number, disk.clone());
@@ -308,7 +308,7 @@ impl Cluster {
         let at = self.state().bounds(table.storage).unwrap().route(&table.row_key(id));
         let partition = self.map(table.storage).partitions[at].clone();
         let worker = self.worker(partition.worker.0);
-        (worker, PartitionRef { id: partition.id, epoch: partition.epoch, group: partition.group })
+        (worker, PartitionRef { id: partition.id, epoch: partition.epoch, shard: partition.shard })
     }
 
     /// One write, in the form of a request's part.
@@ -344,7 +344,14 @@ impl Cluster {
     }
 
     pub(crate) fn context(&self, at: ReadAt, own: Option<TransactionId>) -> ReadContext {
-        ReadContext { catalog_version: self.version(), at, own: own.map(OwnWrites::all), is_known: false, wait: LockWait::FOREVER }
+        ReadContext {
+            catalog_version: self.version(),
+            at,
+            own: own.map(OwnWrites::all),
+            is_known: false,
+            wait: LockWait::FOREVER,
+            may_follow: false,
+        }
     }
 
     pub(crate) async fn get(&self, table: &TestTable, id: i64, at: ReadAt, own: Option<TransactionId>) -> Option<FoundRow> {
@@ -366,7 +373,7 @@ impl Cluster {
             let request = RangeRequest {
                 context: self.context(at, None),
                 relation,
-                partition: PartitionRef { id: partition.id, epoch: partition.epoch, group: partition.group },
+                partition: PartitionRef { id: partition.id, epoch: partition.epoch, shard: partition.shard },
                 lo: Bytes::new(),
                 hi: None,
                 reverse: false,

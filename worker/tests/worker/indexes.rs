@@ -156,7 +156,7 @@ async fn scans_give_the_columns_that_are_asked_for() {
         let map = cluster.map(table.storage);
         let is_table = access == AccessPath::Table;
         let piece = |(at, p): (usize, &catalog::objects::Partition)| ScanPiece {
-            partition: PartitionRef { id: p.id, epoch: p.epoch, group: p.group },
+            partition: PartitionRef { id: p.id, epoch: p.epoch, shard: p.shard },
             lo: if is_table { p.lower.clone() } else { Bytes::new() },
             hi: if is_table { map.partitions.get(at + 1).map(|next| next.lower.clone()) } else { None },
         };

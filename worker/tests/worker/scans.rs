@@ -35,7 +35,7 @@ fn spec(cluster: &Cluster, table: &TestTable) -> ScanSpec {
     let (map, bounds) = (cluster.map(table.storage), cluster.state().bounds(table.storage).unwrap());
     let piece = |at: usize| {
         let (owner, range) = (&map.partitions[at], bounds.range(at));
-        ScanPiece { partition: PartitionRef { id: owner.id, epoch: owner.epoch, group: owner.group }, lo: range.lo, hi: range.hi }
+        ScanPiece { partition: PartitionRef { id: owner.id, epoch: owner.epoch, shard: owner.shard }, lo: range.lo, hi: range.hi }
     };
     ScanSpec {
         table: table.oid,

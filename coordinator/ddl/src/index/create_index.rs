@@ -11,7 +11,7 @@ use catalog::objects::{Index, IndexScope, IndexState, Maintenance, PartitionMap,
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::error::Report;
-use common::ids::{CatalogVersion, Oid, PartitionId, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, PartitionId};
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use executor::constraints::unique_keys::duplicated;
@@ -302,11 +302,11 @@ async fn entries(session: &mut SessionState, version: CatalogVersion, oid: Oid) 
     match &index.scope {
         IndexScope::Local => {
             let map = state.partition_map(table.storage).ok_or_else(|| Report::internal("a table has no partition map"))?;
-            let mut workers: Vec<_> = map.partitions.iter().map(|p| p.worker).collect();
-            workers.sort_unstable();
-            workers.dedup();
-            for worker in workers {
-                if session.coordinator.worker(worker)?.build_index(version, oid).await?.is_err() {
+            let mut groups: Vec<_> = map.partitions.iter().map(|p| p.group).collect();
+            groups.sort_unstable();
+            groups.dedup();
+            for group in groups {
+                if session.coordinator.leader(group)?.build_index(version, oid).await?.is_err() {
                     return Err(not_unique(session, &state, &table, &index).await);
                 }
             }
@@ -398,17 +398,24 @@ async fn existing_entries(
     entries: &[(bytes::Bytes, bytes::Bytes, Precondition)],
 ) -> Result<Vec<Option<FoundRow>>, Report> {
     let destination = entry.destination();
-    let mut by_partition: BTreeMap<(WorkerId, PartitionId), (PartitionRef, Vec<usize>)> = BTreeMap::new();
+    let mut by_partition: BTreeMap<(GroupId, PartitionId), (PartitionRef, Vec<usize>)> = BTreeMap::new();
     for (at, (key, ..)) in entries.iter().enumerate() {
-        let (worker, partition) = destination.route(key);
-        by_partition.entry((worker, partition.id)).or_insert_with(|| (partition, Vec::new())).1.push(at);
+        let (group, partition) = destination.route(key);
+        by_partition.entry((group, partition.id)).or_insert_with(|| (partition, Vec::new())).1.push(at);
     }
     let mut found = vec![None; entries.len()];
-    let context = ReadContext { catalog_version: state.version(), at: ReadAt::Newest, own: None, is_known: false, wait: LockWait::FOREVER };
-    for ((worker, _), (partition, places)) in by_partition {
+    let context = ReadContext {
+        catalog_version: state.version(),
+        at: ReadAt::Newest,
+        own: None,
+        is_known: false,
+        wait: LockWait::FOREVER,
+        may_follow: false,
+    };
+    for ((group, _), (partition, places)) in by_partition {
         let keys = places.iter().map(|at| entries[*at].0.clone()).collect();
         let request = GetRequest { context, relation: entry.index.storage, partition, keys };
-        let rows = session.coordinator.worker(worker)?.get(request).await?;
+        let rows = session.coordinator.leader(group)?.get(request).await?;
         for (at, row) in places.into_iter().zip(rows) {
             found[at] = row;
         }
@@ -420,12 +427,12 @@ async fn existing_entries(
 async fn async_entries(session: &SessionState, state: &CatalogState, index: &Index) -> Result<(), Report> {
     let now = session.coordinator.timestamp().await?;
     let map = state.partition_map(index.storage).ok_or_else(|| Report::internal("a global index has no partition map"))?;
-    let mut workers: Vec<_> = map.partitions.iter().map(|p| p.worker).collect();
-    workers.sort_unstable();
-    workers.dedup();
-    for worker in workers {
+    let mut groups: Vec<_> = map.partitions.iter().map(|p| p.group).collect();
+    groups.sort_unstable();
+    groups.dedup();
+    for group in groups {
         let mut attempts = 0;
-        while !session.coordinator.worker(worker)?.index_fresh(state.version(), index.oid, index.storage, now, FRESH_WAIT_MS).await? {
+        while !session.coordinator.leader(group)?.index_fresh(state.version(), index.oid, index.storage, now, FRESH_WAIT_MS).await? {
             attempts += 1;
             if attempts >= FRESH_ATTEMPTS {
                 return Err(Report::new(SqlState::QUERY_CANCELED, format!("index \"{}\" did not become complete in time", index.name)));

@@ -33,7 +33,7 @@ impl<'a> RowBatches<'a> {
         while let Some(partition) = self.target.map.partitions.get(self.at.0) {
             let range = self.target.bounds.range(self.at.0);
             let request = RangeRequest {
-                context: session.reading(self.target.version, ReadAt::Newest).at_worker(partition.worker),
+                context: session.reading(self.target.version, ReadAt::Newest).at_group(partition.group),
                 relation: self.target.table.storage,
                 partition: query::access::paths::partition_ref(partition),
                 lo: self.at.1.take().unwrap_or(range.lo),
@@ -41,7 +41,7 @@ impl<'a> RowBatches<'a> {
                 reverse: false,
                 limit: ROWS_AT_ONCE,
             };
-            let found = session.coordinator.worker(partition.worker)?.range(request).await?;
+            let found = session.coordinator.leader(partition.group)?.range(request).await?;
             match found.rows.last() {
                 Some((last, _)) if found.more => {
                     let mut next = last.to_vec();

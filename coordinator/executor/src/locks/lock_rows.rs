@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use common::error::Report;
-use common::ids::{CatalogVersion, Oid, PartitionId, RelationId, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId};
 use query::memory::Reservation;
 use query::memory::batch_sizes::RequestSize;
 use rpc::worker_api::{FoundRow, LockMode, LockRequest, LockWait, LockedRow, PartitionRef};
@@ -79,7 +79,7 @@ pub(crate) async fn try_lock_keys(
 }
 
 /// Keys with their indexes, in the order in which they are locked.
-type OrderedKeys<'a> = BTreeMap<(WorkerId, PartitionId), (PartitionRef, Vec<(&'a Bytes, usize)>)>;
+type OrderedKeys<'a> = BTreeMap<(GroupId, PartitionId), (PartitionRef, Vec<(&'a Bytes, usize)>)>;
 
 fn by_partition<'a>(
     destination: Destination<'_>,
@@ -88,8 +88,8 @@ fn by_partition<'a>(
 ) -> OrderedKeys<'a> {
     let mut ordered = OrderedKeys::new();
     for at in indexes {
-        let (worker, partition) = destination.route(key_of(at));
-        ordered.entry((worker, partition.id)).or_insert_with(|| (partition, Vec::new())).1.push((key_of(at), at));
+        let (group, partition) = destination.route(key_of(at));
+        ordered.entry((group, partition.id)).or_insert_with(|| (partition, Vec::new())).1.push((key_of(at), at));
     }
     ordered.values_mut().for_each(|(_, keys)| keys.sort_unstable());
     ordered
@@ -104,13 +104,13 @@ async fn lock_each(
     mut take: impl FnMut(usize, LockedRow) -> Result<(), Report>,
 ) -> Result<(), Report> {
     let mut size = RequestSize::default();
-    for ((worker, _), (partition, keys)) in ordered {
+    for ((group, _), (partition, keys)) in ordered {
         let mut rest = keys.as_slice();
         while !rest.is_empty() {
             let (now, later) = rest.split_at(size.keys().min(rest.len()));
             rest = later;
             let wanted = now.iter().map(|(key, _)| Bytes::clone(key)).collect();
-            let rows = lock_at(transaction, version, relation, (worker, partition), wanted, how).await?;
+            let rows = lock_at(transaction, version, relation, (group, partition), wanted, how).await?;
             size.answered(now.len(), rows.iter().map(bytes_of).sum());
             now.iter().zip(rows).try_for_each(|((_, at), row)| take(*at, row))?;
         }
@@ -127,11 +127,11 @@ pub async fn lock_at(
     transaction: &mut Transaction,
     version: CatalogVersion,
     relation: RelationId,
-    (worker, partition): (WorkerId, PartitionRef),
+    (group, partition): (GroupId, PartitionRef),
     keys: Vec<Bytes>,
     (mode, wait): (LockMode, LockWait),
 ) -> Result<Vec<LockedRow>, Report> {
-    let known = transaction.touch(worker);
+    let known = transaction.touch(group);
     let request = LockRequest {
         catalog_version: version,
         transaction: transaction.id(),
@@ -144,7 +144,7 @@ pub async fn lock_at(
         is_known: known.get(),
         stage: transaction.stage(),
     };
-    let rows = transaction.coordinator().worker(worker)?.lock(request).await?;
+    let rows = transaction.coordinator().leader(group)?.lock(request).await?;
     known.set();
     Ok(rows)
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use binder::schema::RelationKind;
+use catalog::objects::Table;
 use catalog::objects::privileges::{ObjectClass, Privileges};
-use catalog::objects::{Table, WorkerState};
 use catalog::state::CatalogState;
 use common::error::{Report, SqlError};
-use common::ids::{CatalogVersion, Oid, RelationId, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, RelationId};
 use common::sqlstate::SqlState;
 use rpc::worker_api::{LockMode, LockTableRequest, LockWait, WaitLimit};
 use schema::privileges;
@@ -95,52 +95,48 @@ pub async fn lock_table(session: &mut SessionState, state: &CatalogState, table:
 /// catalog when it returns, and removes the rows then.
 pub async fn lock_to_drop(session: &mut SessionState, state: &CatalogState, table: &Table) -> Result<(), Report> {
     let wanted = Wanted { mode: LockMode::AccessExclusive, stops_readers: false, wait: session.lock_wait() };
-    for worker in owners(state, table)?.into_iter().filter(|worker| is_up(state, *worker)) {
-        ask(session, worker, state.version(), table.storage, wanted).await?;
+    for group in owners(state, table)?.into_iter().filter(|group| state.is_live(*group)) {
+        ask(session, group, state.version(), table.storage, wanted).await?;
     }
     Ok(())
 }
 
 async fn lock_at_owners(session: &mut SessionState, state: &CatalogState, table: &Table, wanted: Wanted) -> Result<(), Report> {
-    for worker in owners(state, table)? {
-        ask(session, worker, state.version(), table.storage, wanted).await?;
+    for group in owners(state, table)? {
+        ask(session, group, state.version(), table.storage, wanted).await?;
     }
     Ok(())
 }
 
-fn owners(state: &CatalogState, table: &Table) -> Result<BTreeSet<WorkerId>, Report> {
+fn owners(state: &CatalogState, table: &Table) -> Result<BTreeSet<GroupId>, Report> {
     let missing = || Report::internal(format!("table \"{}\" has no partition map", table.name));
     let map = state.partition_map(table.storage).ok_or_else(missing)?;
-    Ok(map.partitions.iter().map(|partition| partition.worker).collect())
-}
-
-fn is_up(state: &CatalogState, worker: WorkerId) -> bool {
-    state.worker(worker).is_some_and(|worker| worker.state == WorkerState::Up)
+    Ok(map.partitions.iter().map(|partition| partition.group).collect())
 }
 
 /// Locks the number of a name for the open block: at this worker, or while it is down at the first that is up. Two transactions that choose differently do not
 /// wait for each other; the catalog then refuses the second to commit.
-pub async fn lock_at(session: &mut SessionState, worker: WorkerId, relation: RelationId, mode: LockMode) -> Result<(), Report> {
+pub async fn lock_at(session: &mut SessionState, group: GroupId, relation: RelationId, mode: LockMode) -> Result<(), Report> {
     let state = session.state();
-    let worker = if is_up(&state, worker) { worker } else { state.live_workers().next().map_or(worker, |live| live.id) };
+    let group = if state.is_live(group) { group } else { state.live_groups().next().map_or(group, |live| live.id) };
     let (version, wait) = (state.version(), session.lock_wait());
-    ask(session, worker, version, relation, Wanted { mode, stops_readers: false, wait }).await
+    ask(session, group, version, relation, Wanted { mode, stops_readers: false, wait }).await
 }
 
 async fn ask(
     session: &mut SessionState,
-    worker: WorkerId,
+    group: GroupId,
     catalog_version: CatalogVersion,
     relation: RelationId,
     wanted: Wanted,
 ) -> Result<(), Report> {
     let coordinator = Arc::clone(&session.coordinator);
     let Some(transaction) = session.transaction.transaction(&coordinator).await? else { return Ok(()) };
-    let known = transaction.touch(worker);
+    let known = transaction.touch(group);
     let (stage, transaction) = (transaction.stage(), transaction.id());
     let Wanted { mode, stops_readers, wait } = wanted;
     let request = LockTableRequest { catalog_version, transaction, relation, mode, stops_readers, wait, is_known: known.get(), stage };
-    coordinator.worker(worker)?.lock_table(request).await?;
+    coordinator.leader(group)?.lock_table(request).await?;
     known.set();
     Ok(())
 }

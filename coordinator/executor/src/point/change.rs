@@ -201,8 +201,8 @@ impl PointChange {
         wait: LockWait,
     ) -> Result<Option<FoundRow>, Report> {
         let target = &self.key.target;
-        let (worker, partition) = target.destination().route(key);
-        let known = transaction.touch(worker);
+        let (group, partition) = target.destination().route(key);
+        let known = transaction.touch(group);
         let request = LockRequest {
             catalog_version: target.version,
             transaction: transaction.id(),
@@ -215,7 +215,7 @@ impl PointChange {
             is_known: known.get(),
             stage: transaction.stage(),
         };
-        let locked = transaction.coordinator().worker(worker)?.lock(request).await?.pop();
+        let locked = transaction.coordinator().leader(group)?.lock(request).await?.pop();
         known.set();
         Ok(locked.and_then(LockedRow::found))
     }

@@ -89,13 +89,13 @@ impl PointKey {
     /// The row, as the block's snapshot or the newest state has it.
     pub(super) async fn read(&self, session: &SessionState, key: Bytes) -> Result<Option<FoundRow>, Report> {
         let target = &self.target;
-        let (worker, partition) = target.destination().route(&key);
+        let (group, partition) = target.destination().route(&key);
         if let Some(reads) = session.transaction.reads() {
-            reads.add_key(worker, partition, target.table.storage, &key);
+            reads.add_key(group, partition, target.table.storage, &key);
         }
-        let context = session.reading(target.version, session.transaction.read_at()).at_worker(worker);
+        let context = session.reading(target.version, session.transaction.read_at()).at_group(group);
         let request = GetRequest { context, relation: target.table.storage, partition, keys: vec![key] };
-        Ok(session.coordinator.worker(worker)?.get(request).await?.pop().flatten())
+        Ok(session.coordinator.leader(group)?.get(request).await?.pop().flatten())
     }
 
     pub(super) fn accepts(&self, visible: &[Datum], parameters: &[Datum]) -> Result<bool, Report> {

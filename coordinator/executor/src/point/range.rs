@@ -19,7 +19,7 @@ use partition::hash::{HASH_PREFIX_LEN, bucket_ranges};
 use partition::prune::{Constraint, Pruned, key_ranges};
 use partition::range::KeyRange;
 use query::access::constraints::both;
-use query::access::paths::{WorkerPieces, pieces};
+use query::access::paths::{GroupPieces, pieces};
 use query::row_expression::RowExpression;
 use rpc::worker_api::RangeRequest;
 use schema::schema_view::SchemaView;
@@ -197,8 +197,8 @@ impl RangeSelect {
         if ranges.len() > PIECES_MAX {
             return Ok(None);
         }
-        let workers = pieces(&target.map, &target.bounds, &ranges);
-        let count = workers.iter().map(|worker| worker.pieces.len()).sum::<usize>();
+        let groups = pieces(&target.map, &target.bounds, &ranges);
+        let count = groups.iter().map(|group| group.pieces.len()).sum::<usize>();
         let most = ROWS_MAX / count.max(1);
         let limit = wanted.unwrap_or(most);
         if count > PIECES_MAX || limit > most {
@@ -206,12 +206,12 @@ impl RangeSelect {
         }
         let (_kept, reading) = read_context(session, target.version).await?;
         let mut calls = Vec::with_capacity(count);
-        for WorkerPieces { worker, pieces } in workers {
-            let (api, context) = (session.coordinator.worker(worker)?, reading.at_worker(worker));
+        for GroupPieces { group, pieces } in groups {
+            let (api, context) = (session.coordinator.leader(group)?, reading.at_group(group));
             for piece in pieces {
                 if let Some(reads) = session.transaction.reads() {
                     let range = KeyRange { lo: piece.lo.clone(), hi: piece.hi.clone() };
-                    reads.add_range(worker, piece.partition, target.table.storage, range);
+                    reads.add_range(group, piece.partition, target.table.storage, range);
                 }
                 let request = RangeRequest {
                     context,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use catalog::objects::{PartitionMethod, Table};
 use catalog::state::CatalogState;
-use common::ids::{Oid, WorkerId};
+use common::ids::{GroupId, Oid};
 use common::types::SqlType;
 
 use super::shown;
@@ -28,7 +28,7 @@ struct Layout {
     types: Vec<SqlType>,
     buckets: u32,
     splits: Vec<String>,
-    workers: Vec<WorkerId>,
+    groups: Vec<GroupId>,
 }
 
 struct Group<'a> {
@@ -130,6 +130,6 @@ fn layout(state: &CatalogState, table: &Table) -> Layout {
         types: partitioning.key.columns.iter().take(partitioning.columns.len()).map(|column| column.ty.without_typmod()).collect(),
         buckets: partitioning.key.hash_buckets,
         splits: shown::table_splits(state, table).0,
-        workers: partitions.iter().map(|partition| partition.worker).collect(),
+        groups: partitions.iter().map(|partition| partition.group).collect(),
     }
 }

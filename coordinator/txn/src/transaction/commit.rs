@@ -1,18 +1,19 @@
-//! The end of a transaction: one message to one worker, or one round of votes.
+//! The end of a transaction: one message to one group, or one round of votes.
 //!
 //! A round of votes that has begun is brought to its end whether or not its client is still there. Once the last vote is durable the transaction
 //! is committed, and some of its participants may know; so nobody may abort it any more because of what happens at this side. What may still end it
 //! is a vote that is not made: a client that has gone ends the waits for locks.
 //!
-//! When an answer is lost, the worker is asked what it knows, within limits. After these the outcome is unknown to this node, and 40003 says so.
+//! When an answer is lost, the group is asked what it knows, within limits. After these the outcome is unknown to this node, and 40003 says so.
 
+use rpc::error::is_lost_answer;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Report;
 use common::fail_point;
-use common::ids::{CatalogVersion, Timestamp, TransactionId, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
 use futures::future::join_all;
 use rpc::worker_api::{
@@ -25,7 +26,7 @@ use crate::commit_phase;
 use crate::coordinator::Coordinator;
 use crate::transaction::{Committed, RETRY_PAUSE, Transaction};
 
-/// How long a worker whose answer was lost is asked before the outcome is called unknown.
+/// How long a group whose answer was lost is asked before the outcome is called unknown.
 const ASK_LIMIT: Duration = Duration::from_secs(15);
 /// Votes that took longer to gather are asked for again: meanwhile a participant may have forbidden one, and have forgotten that it did.
 const VOTES_TRUSTED: Duration = Duration::from_secs(3);
@@ -35,16 +36,16 @@ const WAITS_PAUSE: Duration = Duration::from_millis(100);
 /// What the participants are told of the commit.
 struct Last {
     version: CatalogVersion,
-    writes: HashMap<WorkerId, Vec<PartitionWrites>>,
+    writes: HashMap<GroupId, Vec<PartitionWrites>>,
     wait: LockWait,
-    reads: Option<BTreeMap<WorkerId, Validation>>,
+    reads: Option<BTreeMap<GroupId, Validation>>,
 }
 
 impl Transaction {
     /// Commits, with the last writes.
     pub async fn commit(mut self, version: CatalogVersion, writes: &mut WriteSet, wait: LockWait) -> Result<Committed, Report> {
-        for worker in writes.workers().collect::<Vec<_>>() {
-            self.touch(worker);
+        for group in writes.groups().collect::<Vec<_>>() {
+            self.touch(group);
         }
         let reads = self.reads_to_validate(writes);
         if self.participants.is_empty() {
@@ -61,9 +62,9 @@ impl Transaction {
         if self.participants.len() == 1 { self.end_with(last).await } else { self.end_in_background(last).await }
     }
 
-    /// Ends a transaction that has written nothing; each worker lets go of its locks when it knows this version of the catalog.
+    /// Ends a transaction that has written nothing; each group lets go of its locks when it knows this version of the catalog.
     pub async fn release(mut self, version: CatalogVersion) {
-        let calls = self.participants.iter().map(|(&worker, participant)| {
+        let calls = self.participants.iter().map(|(&group, participant)| {
             let request = CommitRequest {
                 catalog_version: version,
                 transaction: Some(self.id),
@@ -72,7 +73,7 @@ impl Transaction {
                 is_known: participant.known.get(),
                 validation: None,
             };
-            let api = self.coordinator.worker(worker);
+            let api = self.coordinator.leader(group);
             async move { api?.commit(request).await }
         });
         let answers = join_all(calls).await;
@@ -121,54 +122,54 @@ impl Transaction {
         result
     }
 
-    /// What a serializable transaction has read, by worker; each worker where it has read takes part in the commit. One that has written nothing
+    /// What a serializable transaction has read, by group; each group where it has read takes part in the commit. One that has written nothing
     /// needs no validation: it stands where its snapshot is.
-    fn reads_to_validate(&mut self, writes: &WriteSet) -> Option<BTreeMap<WorkerId, Validation>> {
+    fn reads_to_validate(&mut self, writes: &WriteSet) -> Option<BTreeMap<GroupId, Validation>> {
         let reads = self.serializable.clone().filter(|_| self.has_written || !writes.is_empty())?;
-        let mut by_worker = reads.log.by_worker();
-        for worker in by_worker.keys() {
-            self.touch(*worker);
+        let mut by_group = reads.log.by_group();
+        for group in by_group.keys() {
+            self.touch(*group);
         }
-        let validation = |worker: &WorkerId| Validation { snapshot: reads.snapshot, reads: by_worker.remove(worker).unwrap_or_default() };
-        let participants: Vec<WorkerId> = self.participants.keys().copied().collect();
-        Some(participants.iter().map(validation).zip(&participants).map(|(validation, worker)| (*worker, validation)).collect())
+        let validation = |group: &GroupId| Validation { snapshot: reads.snapshot, reads: by_group.remove(group).unwrap_or_default() };
+        let participants: Vec<GroupId> = self.participants.keys().copied().collect();
+        Some(participants.iter().map(validation).zip(&participants).map(|(validation, group)| (*group, validation)).collect())
     }
 
     async fn commit_on_one(&self, last: Last) -> Result<Committed, Report> {
         let Last { version, writes, wait, mut reads } = last;
-        let (&worker, participant) = self.participants.first_key_value().expect("the caller counted one participant");
+        let (&group, participant) = self.participants.first_key_value().expect("the caller counted one participant");
         let request = CommitRequest {
             catalog_version: version,
             transaction: Some(self.id),
             writes: writes.into_values().next().unwrap_or_default(),
             wait,
             is_known: participant.known.get(),
-            validation: reads.as_mut().and_then(|reads| reads.remove(&worker)),
+            validation: reads.as_mut().and_then(|reads| reads.remove(&group)),
         };
-        match commit_at(&self.coordinator, worker, request).await {
+        match commit_at(&self.coordinator, group, request).await {
             // Without earlier writes the log says nothing of its id.
-            Err(error) if is_lost_answer(&error) && !self.has_written => Err(unknown_outcome(worker, &error)),
-            Err(error) if is_lost_answer(&error) => ask(&self.coordinator, worker, self.id, error).await?.map(Committed::At),
+            Err(error) if is_lost_answer(&error) && !self.has_written => Err(unknown_outcome(group, &error)),
+            Err(error) if is_lost_answer(&error) => ask(&self.coordinator, group, self.id, error).await?.map(Committed::At),
             result => result,
         }
     }
 
     async fn commit_on_several(&self, last: Last) -> Result<Committed, Report> {
         let Last { version, mut writes, wait, mut reads } = last;
-        let names: Vec<WorkerId> = self.participants.keys().copied().collect();
+        let names: Vec<GroupId> = self.participants.keys().copied().collect();
         fail_point::reached("coordinator.before_votes");
         let began = self.coordinator.clock.monotonic();
-        let calls = self.participants.iter().map(|(&worker, participant)| {
+        let calls = self.participants.iter().map(|(&group, participant)| {
             let request = PrepareRequest {
                 catalog_version: version,
                 transaction: self.id,
                 participants: names.clone(),
-                writes: writes.remove(&worker).unwrap_or_default(),
+                writes: writes.remove(&group).unwrap_or_default(),
                 wait,
                 is_known: participant.known.get(),
-                validation: reads.as_mut().and_then(|reads| reads.remove(&worker)),
+                validation: reads.as_mut().and_then(|reads| reads.remove(&group)),
             };
-            self.vote(worker, request)
+            self.vote(group, request)
         });
         let mut at = Timestamp::MIN;
         let (mut refusal, mut failure, mut unknown) = (None, None, None);
@@ -198,7 +199,7 @@ impl Transaction {
     /// Makes sure that all votes still stand.
     async fn confirm_votes(&self) -> Result<(), Report> {
         let late = || Report::new(SqlState::CONNECTION_FAILURE, "this coordinator was too slow");
-        let asked = self.participants.keys().map(|worker| ask(&self.coordinator, *worker, self.id, late()));
+        let asked = self.participants.keys().map(|group| ask(&self.coordinator, *group, self.id, late()));
         for vote in join_all(asked).await {
             vote??;
         }
@@ -206,9 +207,9 @@ impl Transaction {
     }
 
     /// One participant's vote; when its answer is lost, what it says when asked again.
-    async fn vote(&self, id: WorkerId, request: PrepareRequest) -> Result<Result<Timestamp, Refusal>, Report> {
+    async fn vote(&self, id: GroupId, request: PrepareRequest) -> Result<Result<Timestamp, Refusal>, Report> {
         let sent = request.writes.clone();
-        let answer = self.coordinator.worker(id)?.prepare(request).await;
+        let answer = self.coordinator.leader(id)?.prepare(request).await;
         fail_point::reached("coordinator.vote");
         match answer {
             Ok(PrepareResponse::Voted(at)) => Ok(Ok(at)),
@@ -222,18 +223,18 @@ impl Transaction {
     }
 }
 
-/// What a worker knows of a transaction whose answer was `lost`: its commit timestamp (or, of several votes, its own), or the error because of which it has not
-/// committed and never will. An error outside says that the worker does not answer.
+/// What a group knows of a transaction whose answer was `lost`: its commit timestamp (or, of several votes, its own), or the error because of which it has not
+/// committed and never will. An error outside says that the group does not answer.
 async fn ask(
     coordinator: &Coordinator,
-    id: WorkerId,
+    id: GroupId,
     transaction: TransactionId,
     lost: Report,
 ) -> Result<Result<Timestamp, Report>, Report> {
     let asking = async {
         loop {
-            if let Ok(worker) = coordinator.worker(id)
-                && let Ok(vote) = worker.vote_of(transaction).await
+            if let Ok(group) = coordinator.leader(id)
+                && let Ok(vote) = group.vote_of(transaction).await
             {
                 return vote;
             }
@@ -242,15 +243,15 @@ async fn ask(
     };
     match tokio::time::timeout(ASK_LIMIT, asking).await {
         Ok(Vote::Prepared(at) | Vote::Decided(Outcome::Committed(at))) => Ok(Ok(at)),
-        Ok(Vote::Forbidden | Vote::Decided(Outcome::Aborted)) => Ok(Err(not_committed(&lost))),
+        Ok(Vote::Forbidden | Vote::Forgotten | Vote::Decided(Outcome::Aborted)) => Ok(Err(not_committed(&lost))),
         Err(_) => Err(unknown_outcome(id, &lost)),
     }
 }
 
 /// 40003: whether the transaction committed is not known here.
-fn unknown_outcome(worker: WorkerId, lost: &Report) -> Report {
+fn unknown_outcome(group: GroupId, lost: &Report) -> Report {
     Report::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, "the outcome of the transaction is unknown")
-        .with_detail(format!("Worker {worker} stopped answering while the transaction committed: {lost}"))
+        .with_detail(format!("Worker {group} stopped answering while the transaction committed: {lost}"))
 }
 
 /// A client that hears of a lost connection cannot tell whether it has committed; this one has not.
@@ -260,21 +261,11 @@ fn not_committed(lost: &Report) -> Report {
         .with_hint("The transaction might succeed if retried.")
 }
 
-/// Whether the call may have been carried out although it failed.
-fn is_lost_answer(error: &Report) -> bool {
-    // A call that can be repeated has not left this node.
-    !error.retryable
-        && matches!(
-            error.sqlstate,
-            SqlState::CONNECTION_FAILURE | SqlState::ADMIN_SHUTDOWN | SqlState::CRASH_SHUTDOWN | SqlState::CONNECTION_EXCEPTION
-        )
-}
-
-async fn commit_at(coordinator: &Coordinator, id: WorkerId, request: CommitRequest) -> Result<Committed, Report> {
-    let worker: Arc<dyn WorkerApi> = coordinator.worker(id)?;
+async fn commit_at(coordinator: &Coordinator, id: GroupId, request: CommitRequest) -> Result<Committed, Report> {
+    let group: Arc<dyn WorkerApi> = coordinator.leader(id)?;
     // Who is refused must be found again in what was sent; only writes with a precondition can be.
     let sent = request.writes.clone();
-    match worker.commit(request).await? {
+    match group.commit(request).await? {
         CommitResponse::Committed(at) => Ok(Committed::At(at)),
         CommitResponse::Refused(outcome) => match Refusal::find(&sent, &outcome)? {
             Some(refusal) => Ok(Committed::Refused(refusal)),
@@ -283,29 +274,29 @@ async fn commit_at(coordinator: &Coordinator, id: WorkerId, request: CommitReque
     }
 }
 
-/// Commits a statement by itself: one message when one worker owns all of its rows, votes otherwise.
+/// Commits a statement by itself: one message when one group owns all of its rows, votes otherwise.
 pub async fn commit_statement(
     coordinator: &Arc<Coordinator>,
     version: CatalogVersion,
     writes: &mut WriteSet,
     wait: LockWait,
 ) -> Result<Committed, Report> {
-    let mut workers = writes.workers();
-    match (workers.next(), workers.next()) {
+    let mut groups = writes.groups();
+    match (groups.next(), groups.next()) {
         (None, _) => Ok(Committed::At(Timestamp::MIN)),
-        (Some(worker), None) => {
-            drop(workers);
+        (Some(group), None) => {
+            drop(groups);
             let writes = writes.take().pop().map(|(_, writes)| writes).unwrap_or_default();
             let request = CommitRequest { catalog_version: version, transaction: None, writes, wait, is_known: false, validation: None };
             commit_phase::begin();
-            match commit_at(coordinator, worker, request).await {
+            match commit_at(coordinator, group, request).await {
                 // It has no id to ask for.
-                Err(error) if is_lost_answer(&error) => Err(unknown_outcome(worker, &error)),
+                Err(error) if is_lost_answer(&error) => Err(unknown_outcome(group, &error)),
                 result => result,
             }
         }
         _ => {
-            drop(workers);
+            drop(groups);
             Transaction::begin(coordinator).await?.commit(version, writes, wait).await
         }
     }

@@ -137,7 +137,7 @@ fn a_damaged_page_fails_only_what_needs_it_and_its_table_can_be_dropped() {
     let at = fs::read(&path).unwrap().windows(VALUE_BYTES).position(|bytes| *bytes == value(200)).unwrap();
     fs::File::options().write(true).open(&path).unwrap().write_all_at(b"R", at as u64).unwrap();
 
-    let get = |row: u32| engine.view(GROUPS[0]).get(TABLE, &row.to_be_bytes(), Timestamp::MAX, None);
+    let get = |row: u32| engine.view(SHARDS[0]).get(TABLE, &row.to_be_bytes(), Timestamp::MAX, None);
     for _ in 0..2 {
         assert!(names(&get(200).unwrap_err(), &path) && names(&rows(&engine, TABLE).unwrap_err(), &path));
         assert_eq!(get(300).unwrap(), ReadOutcome::Row { version: Timestamp(10), value: value(300) });

@@ -1,6 +1,6 @@
 //! No input makes a decoder panic: seeded random bytes, and seeded changes of what the engine has written.
 
-use common::ids::{TransactionId, WorkerId};
+use common::ids::{GroupId, TransactionId};
 use storage::fuzzing;
 
 use super::*;
@@ -12,7 +12,7 @@ fn samples() -> Files {
     let dir = tempfile::tempdir().unwrap();
     let engine = Engine::open(EngineOptions { segment_bytes: 1 << 10, ..options(dir.path()) }).unwrap();
     let changes = vec![Change { relation: TABLE, key: Bytes::from("k"), value: Some(Bytes::from("v")), before: Some(Bytes::from("b")) }];
-    let (at, participants) = (Timestamp(300), vec![WorkerId(1), WorkerId(2)]);
+    let (at, participants) = (Timestamp(300), vec![GroupId(1), GroupId(2)]);
     let records = [
         Record::Write { at, changes: changes.clone() },
         Record::Provisional { transaction: TransactionId(1), at, changes },
@@ -23,7 +23,7 @@ fn samples() -> Files {
         Record::Metadata { key: Bytes::from("m"), value: None },
         Record::DropRange { relation: OTHER, lo: Bytes::from("a"), hi: Some(Bytes::from("z")) },
     ];
-    engine.append(&[records.map(|record| (GROUPS[0], record)).to_vec()]).unwrap();
+    engine.append(&[records.map(|record| (SHARDS[0], record)).to_vec()]).unwrap();
     engine.shut_down().unwrap();
     read_files(dir.path())
 }

@@ -1,6 +1,6 @@
 //! The migration from format 1. The directories are made by converting current ones back, by the documented layouts.
 
-use common::ids::{TransactionId, WorkerId};
+use common::ids::{GroupId, TransactionId};
 use storage::disk::FaultPoint;
 
 use super::*;
@@ -52,9 +52,9 @@ fn format_1(is_killed: bool) -> (Files, LogPosition) {
     let records = [
         Record::Metadata { key: Bytes::from("id"), value: Some(Bytes::from("1")) },
         Record::Provisional { transaction, at, changes },
-        Record::Prepare { transaction, at, participants: vec![WorkerId(2)] },
+        Record::Prepare { transaction, at, participants: vec![GroupId(2)] },
     ];
-    engine.append(&[records.map(|record| (GROUPS[0], record)).to_vec()]).unwrap();
+    engine.append(&[records.map(|record| (SHARDS[0], record)).to_vec()]).unwrap();
     engine.checkpoint().unwrap();
     let end = insert(&engine, TABLE, 20..ROWS).unwrap();
     if !is_killed {
@@ -78,8 +78,8 @@ fn assert_whole(dir: &Path, log_end: LogPosition) {
     let reopen = || Engine::open(EngineOptions { disk: Arc::new(FaultDisk::new()), ..options(dir) }).unwrap();
     let engine = reopen();
     assert!(has(&engine, TABLE, 0..ROWS));
-    assert_eq!((engine.log_end(), engine.metadata(GROUPS[0], b"id")), (log_end, Some(Bytes::from("1"))));
-    assert!(matches!(&engine.recovered()[..], [prepared] if prepared.keys == [(GROUPS[0], OTHER, Bytes::from("k"))]));
+    assert_eq!((engine.log_end(), engine.metadata(SHARDS[0], b"id")), (log_end, Some(Bytes::from("1"))));
+    assert!(matches!(&engine.recovered()[..], [prepared] if prepared.keys == [(SHARDS[0], OTHER, Bytes::from("k"))]));
     insert(&engine, TABLE, ROWS..ROWS + 2).unwrap();
     drop(engine);
     let engine = reopen();

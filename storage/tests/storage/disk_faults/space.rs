@@ -143,10 +143,10 @@ fn a_drop_gives_space_back_by_itself_while_an_earlier_view_is_read() {
     insert(&engine, OTHER, 0..3_000).unwrap();
     engine.checkpoint().unwrap();
     insert(&engine, OTHER, 3_000..6_000).unwrap();
-    let (full, view) = (used_without_reserve(dir.path()), engine.view(GROUPS[0]));
+    let (full, view) = (used_without_reserve(dir.path()), engine.view(SHARDS[0]));
     drop_table(&engine, OTHER);
     wait_until("the space is back", || used_without_reserve(dir.path()) < full / 8);
-    assert!(view.may_have_versions(TABLE) && !engine.view(GROUPS[0]).may_have_versions(OTHER));
+    assert!(view.may_have_versions(TABLE) && !engine.view(SHARDS[0]).may_have_versions(OTHER));
     assert!(matches!(view.get(TABLE, &2u32.to_be_bytes(), Timestamp::MAX, None), Ok(storage::ReadOutcome::Row { .. })));
     assert!(has(&engine, TABLE, 0..BATCH));
 }
@@ -160,7 +160,7 @@ fn compaction_shrinks_the_files_as_far_as_snapshots_allow_while_rows_are_written
     let full = FaultDisk::used(&dir.path().join("base"));
     delete(&engine, TABLE, BATCH..4_000);
     engine.compact().unwrap();
-    assert!(matches!(engine.view(GROUPS[0]).get(TABLE, &500u32.to_be_bytes(), Timestamp(15), None), Ok(storage::ReadOutcome::Row { .. })));
+    assert!(matches!(engine.view(SHARDS[0]).get(TABLE, &500u32.to_be_bytes(), Timestamp(15), None), Ok(storage::ReadOutcome::Row { .. })));
     engine.set_oldest_snapshot(Timestamp(20));
     std::thread::scope(|scope| {
         scope.spawn(|| engine.compact().unwrap());

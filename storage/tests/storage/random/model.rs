@@ -8,7 +8,7 @@ use arrow::datatypes::UInt64Type;
 use bytes::Bytes;
 use common::columns::cell;
 use common::datum::Datum;
-use common::ids::{GroupId, OwnWrites, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{GroupId, OwnWrites, RelationId, ShardId, Timestamp, TransactionId};
 use common::row::encode_row;
 use common::types::{Scalar, SqlType};
 use proptest::prelude::*;
@@ -19,7 +19,7 @@ use storage::{
 /// Few bytes, so that keys collide and are prefixes of each other.
 const KEYS: [&[u8]; 10] =
     [b"", b"\0", b"\0\0", b"\0\xff", b"a", b"a\0", b"a\0\0\0\0\0\0\0\0", b"a\xff\xff\xff\xff\xff\xff\xff\xff", b"b", b"\xff"];
-pub(crate) const GROUPS: u32 = 2;
+pub(crate) const SHARDS: u32 = 2;
 const RELATIONS: [RelationId; 2] = [RelationId(3), RelationId(u32::MAX)];
 /// How many transactions run at a time.
 const SLOTS: usize = 3;
@@ -28,7 +28,7 @@ fn own_writes(id: u64, up_to: u64) -> OwnWrites {
     OwnWrites { transaction: TransactionId(id), up_to: Timestamp(up_to) }
 }
 
-type Place = (GroupId, RelationId, &'static [u8]);
+type Place = (ShardId, RelationId, &'static [u8]);
 
 #[derive(Clone, Debug)]
 struct Version {
@@ -53,7 +53,7 @@ pub(crate) struct Model {
     rows: BTreeMap<Place, Vec<Version>>,
     transactions: BTreeMap<u64, Transaction>,
     slots: [Option<u64>; SLOTS],
-    metadata: BTreeMap<GroupId, u64>,
+    metadata: BTreeMap<ShardId, u64>,
 }
 
 /// One step; numbers are taken modulo what there is.
@@ -65,8 +65,8 @@ pub(crate) enum Step {
     Undo { slot: usize, back: u64 },
     Decide { slot: usize, commit: bool },
     Forbid,
-    Metadata { group: u32 },
-    DropRange { group: u32, relation: usize, lo: usize, hi: Option<usize> },
+    Metadata { shard: u32 },
+    DropRange { shard: u32, relation: usize, lo: usize, hi: Option<usize> },
     Oldest { back: u64 },
     Checkpoint,
     Compact,
@@ -86,9 +86,9 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
         3 => (slot(), 0u64..12).prop_map(|(slot, back)| Step::Undo { slot, back }),
         4 => (slot(), prop::bool::weighted(0.7)).prop_map(|(slot, commit)| Step::Decide { slot, commit }),
         1 => Just(Step::Forbid),
-        1 => (0..GROUPS).prop_map(|group| Step::Metadata { group }),
-        1 => (0..GROUPS, 0..RELATIONS.len(), 0..KEYS.len(), proptest::option::of(0..KEYS.len()))
-            .prop_map(|(group, relation, lo, hi)| Step::DropRange { group, relation, lo, hi }),
+        1 => (0..SHARDS).prop_map(|shard| Step::Metadata { shard }),
+        1 => (0..SHARDS, 0..RELATIONS.len(), 0..KEYS.len(), proptest::option::of(0..KEYS.len()))
+            .prop_map(|(shard, relation, lo, hi)| Step::DropRange { shard, relation, lo, hi }),
         2 => (0u64..6).prop_map(|back| Step::Oldest { back }),
         4 => Just(Step::Checkpoint),
         1 => Just(Step::Compact),
@@ -108,14 +108,14 @@ impl Model {
         self.rows.get(&place)?.iter().filter_map(|version| version.tag).find(undecided)
     }
 
-    /// Puts versions on the rows that `writer` may write. Returns the changes by group.
-    fn put(&mut self, rows: &[(u8, u8, bool)], at: u64, tag: Option<u64>) -> BTreeMap<GroupId, Vec<Change>> {
-        let mut changes: BTreeMap<GroupId, Vec<Change>> = BTreeMap::new();
+    /// Puts versions on the rows that `writer` may write. Returns the changes by shard.
+    fn put(&mut self, rows: &[(u8, u8, bool)], at: u64, tag: Option<u64>) -> BTreeMap<ShardId, Vec<Change>> {
+        let mut changes: BTreeMap<ShardId, Vec<Change>> = BTreeMap::new();
         for (which, value, deleted) in rows {
             let which = usize::from(*which);
-            let (group, relation) = (GroupId(which as u32 % GROUPS), RELATIONS[which / 2 % RELATIONS.len()]);
+            let (shard, relation) = (ShardId(which as u32 % SHARDS), RELATIONS[which / 2 % RELATIONS.len()]);
             let key = KEYS[which / 4 % KEYS.len()];
-            let place = (group, relation, key);
+            let place = (shard, relation, key);
             if self.lock(place).is_some_and(|owner| Some(owner) != tag) {
                 continue;
             }
@@ -123,7 +123,7 @@ impl Model {
             let versions = self.rows.entry(place).or_default();
             versions.retain(|version| version.written != at);
             versions.push(Version { written: at, tag, value: value.clone() });
-            changes.entry(group).or_default().push(Change { relation, key: Bytes::from_static(key), value, before: None });
+            changes.entry(shard).or_default().push(Change { relation, key: Bytes::from_static(key), value, before: None });
         }
         changes
     }
@@ -134,7 +134,7 @@ impl Model {
             Step::Write { rows } => {
                 let at = self.tick();
                 let changes = self.put(rows, at, None);
-                let frame = changes.into_iter().map(|(group, changes)| (group, Record::Write { at: Timestamp(at), changes }));
+                let frame = changes.into_iter().map(|(shard, changes)| (shard, Record::Write { at: Timestamp(at), changes }));
                 Some((frame.collect(), true))
             }
             Step::Provisional { slot, rows, buffered } => {
@@ -145,16 +145,16 @@ impl Model {
                 }
                 self.transactions.insert(id, Transaction::Open);
                 let mut changes = self.put(rows, at, Some(id));
-                changes.entry(GroupId(0)).or_default();
+                changes.entry(ShardId(0)).or_default();
                 let record = |changes| Record::Provisional { transaction: TransactionId(id), at: Timestamp(at), changes };
-                Some((changes.into_iter().map(|(group, changes)| (group, record(changes))).collect(), !buffered))
+                Some((changes.into_iter().map(|(shard, changes)| (shard, record(changes))).collect(), !buffered))
             }
             Step::Prepare { slot } => {
                 let id = self.slots[*slot]?;
                 let at = self.tick();
                 self.transactions.insert(id, Transaction::Prepared(at));
-                let participants = vec![WorkerId(7)];
-                Some((vec![(GroupId(1), Record::Prepare { transaction: TransactionId(id), at: Timestamp(at), participants })], true))
+                let participants = vec![GroupId(7)];
+                Some((vec![(ShardId(1), Record::Prepare { transaction: TransactionId(id), at: Timestamp(at), participants })], true))
             }
             Step::Undo { slot, back } => {
                 let id = self.slots[*slot]?;
@@ -167,32 +167,32 @@ impl Model {
                     versions.retain(|version| version.tag != Some(id) || version.written <= after);
                 }
                 let record = Record::Undo { transaction: TransactionId(id), after: Timestamp(after), at: Timestamp(at) };
-                Some((vec![(GroupId(0), record)], false))
+                Some((vec![(ShardId(0), record)], false))
             }
             Step::Decide { slot, commit } => {
                 let id = self.slots[*slot].take()?;
                 let at = self.tick();
                 self.transactions.insert(id, if *commit { Transaction::Committed(at) } else { Transaction::Aborted });
                 let outcome = commit.then_some(Timestamp(at));
-                Some((vec![(GroupId(0), Record::Decide { transaction: TransactionId(id), outcome })], true))
+                Some((vec![(ShardId(0), Record::Decide { transaction: TransactionId(id), outcome })], true))
             }
             Step::Forbid => {
                 let id = self.tick();
                 self.transactions.insert(id, Transaction::Aborted);
-                Some((vec![(GroupId(1), Record::Decide { transaction: TransactionId(id), outcome: None })], true))
+                Some((vec![(ShardId(1), Record::Decide { transaction: TransactionId(id), outcome: None })], true))
             }
-            Step::Metadata { group } => {
+            Step::Metadata { shard } => {
                 let at = self.tick();
-                self.metadata.insert(GroupId(*group), at);
+                self.metadata.insert(ShardId(*shard), at);
                 let value = Some(Bytes::from(at.to_string()));
-                Some((vec![(GroupId(*group), Record::Metadata { key: Bytes::from("m"), value })], true))
+                Some((vec![(ShardId(*shard), Record::Metadata { key: Bytes::from("m"), value })], true))
             }
-            Step::DropRange { group, relation, lo, hi } => {
-                let (group, relation, lo, hi) = (GroupId(*group), RELATIONS[*relation], KEYS[*lo], hi.map(|hi| KEYS[hi]));
-                self.rows.retain(|(at_group, at_relation, key), _| {
-                    (*at_group, *at_relation) != (group, relation) || *key < lo || hi.is_some_and(|hi| *key >= hi)
+            Step::DropRange { shard, relation, lo, hi } => {
+                let (shard, relation, lo, hi) = (ShardId(*shard), RELATIONS[*relation], KEYS[*lo], hi.map(|hi| KEYS[hi]));
+                self.rows.retain(|(at_shard, at_relation, key), _| {
+                    (*at_shard, *at_relation) != (shard, relation) || *key < lo || hi.is_some_and(|hi| *key >= hi)
                 });
-                Some((vec![(group, Record::DropRange { relation, lo: Bytes::from(lo), hi: hi.map(Bytes::from) })], true))
+                Some((vec![(shard, Record::DropRange { relation, lo: Bytes::from(lo), hi: hi.map(Bytes::from) })], true))
             }
             Step::Oldest { back } => {
                 self.oldest = self.oldest.max(self.clock.saturating_sub(*back));
@@ -228,7 +228,7 @@ impl Model {
         for (id, expected) in &self.transactions {
             let expected = match expected {
                 Transaction::Open => TransactionState::Open,
-                Transaction::Prepared(at) => TransactionState::Prepared { at: Timestamp(*at), participants: vec![WorkerId(7)] },
+                Transaction::Prepared(at) => TransactionState::Prepared { at: Timestamp(*at), participants: vec![GroupId(7)] },
                 Transaction::Committed(at) => TransactionState::Committed(Timestamp(*at)),
                 Transaction::Aborted => TransactionState::Aborted,
             };
@@ -237,10 +237,10 @@ impl Model {
                 return Err(format!("transaction {id}: {found:?} instead of {expected:?}"));
             }
         }
-        for group in (0..GROUPS).map(GroupId) {
-            let expected = self.metadata.get(&group).map(|at| Bytes::from(at.to_string()));
-            if engine.metadata(group, b"m") != expected {
-                return Err(format!("metadata of {group}: {:?} instead of {expected:?}", engine.metadata(group, b"m")));
+        for shard in (0..SHARDS).map(ShardId) {
+            let expected = self.metadata.get(&shard).map(|at| Bytes::from(at.to_string()));
+            if engine.metadata(shard, b"m") != expected {
+                return Err(format!("metadata of {shard}: {:?} instead of {expected:?}", engine.metadata(shard, b"m")));
             }
         }
         let snapshots =
@@ -255,26 +255,26 @@ impl Model {
 
     fn check_snapshot(&self, engine: &Engine, at: u64, own: Option<u64>) -> Result<(), String> {
         let (time, transaction) = (Timestamp(at), own.map(|id| own_writes(id, at)));
-        for (group, relation) in (0..GROUPS).flat_map(|group| RELATIONS.map(|relation| (GroupId(group), relation))) {
-            let view = engine.view(group);
+        for (shard, relation) in (0..SHARDS).flat_map(|shard| RELATIONS.map(|relation| (ShardId(shard), relation))) {
+            let view = engine.view(shard);
             for key in KEYS {
-                let expected = self.read((group, relation, key), at, own);
+                let expected = self.read((shard, relation, key), at, own);
                 let found = view.get(relation, key, time, transaction).unwrap();
                 if found != expected {
-                    return Err(format!("{group}/{relation}/{key:?} at {at} for {own:?}: {found:?} instead of {expected:?}"));
+                    return Err(format!("{shard}/{relation}/{key:?} at {at} for {own:?}: {found:?} instead of {expected:?}"));
                 }
             }
             for (lo, hi, reverse) in
                 [(KEYS[0], None, false), (KEYS[0], None, true), (KEYS[2], Some(KEYS[8]), false), (KEYS[5], Some(KEYS[9]), true)]
             {
                 let range = ScanRange { relation, lo, hi, reverse };
-                let expected = self.expected_scan(group, range, at, own);
-                let found = found_scan(engine, group, range, at, own).unwrap();
+                let expected = self.expected_scan(shard, range, at, own);
+                let found = found_scan(engine, shard, range, at, own).unwrap();
                 if found != expected {
-                    return Err(format!("scan {range:?} of {group} at {at} for {own:?}: {found:?} instead of {expected:?}"));
+                    return Err(format!("scan {range:?} of {shard} at {at} for {own:?}: {found:?} instead of {expected:?}"));
                 }
                 if !reverse {
-                    self.check_columns(engine, group, range, (at, own), &expected)?;
+                    self.check_columns(engine, shard, range, (at, own), &expected)?;
                 }
             }
         }
@@ -285,7 +285,7 @@ impl Model {
     fn check_columns(
         &self,
         engine: &Engine,
-        group: GroupId,
+        shard: ShardId,
         range: ScanRange<'_>,
         snapshot: (u64, Option<u64>),
         expected: &[String],
@@ -293,15 +293,15 @@ impl Model {
         let all = [RowColumn::Key, RowColumn::Version, RowColumn::Stored(0), RowColumn::Stored(1)];
         let rows: Vec<String> = expected.iter().map(|row| if row.starts_with('?') { row.clone() } else { String::new() }).collect();
         for (columns, pieces) in [(&all[3..], 100), (&all[..], 1)] {
-            let found = found_columns(engine, group, range, snapshot, columns, pieces).unwrap();
+            let found = found_columns(engine, shard, range, snapshot, columns, pieces).unwrap();
             if found != if columns.len() == 4 { expected } else { &rows } {
-                return Err(format!("columns {columns:?} of {range:?} of {group} at {snapshot:?}: {found:?} instead of {expected:?}"));
+                return Err(format!("columns {columns:?} of {range:?} of {shard} at {snapshot:?}: {found:?} instead of {expected:?}"));
             }
         }
         Ok(())
     }
 
-    fn expected_scan(&self, group: GroupId, range: ScanRange<'_>, at: u64, own: Option<u64>) -> Vec<String> {
+    fn expected_scan(&self, shard: ShardId, range: ScanRange<'_>, at: u64, own: Option<u64>) -> Vec<String> {
         let mut keys: Vec<_> = KEYS.into_iter().filter(|key| *key >= range.lo && range.hi.is_none_or(|hi| *key < hi)).collect();
         keys.sort_unstable();
         if range.reverse {
@@ -309,7 +309,7 @@ impl Model {
         }
         let mut out = Vec::new();
         for key in keys {
-            match self.read((group, range.relation, key), at, own) {
+            match self.read((shard, range.relation, key), at, own) {
                 ReadOutcome::Missing => {}
                 ReadOutcome::Row { version, value } => out.push(format!("{key:?}@{version}={value:?}")),
                 ReadOutcome::Undecided(id) => {
@@ -346,14 +346,14 @@ fn encoded(values: &[Datum]) -> Bytes {
 /// As [`found_scan`], by columns, from call to call of the storage: `pieces` of them are taken at each.
 fn found_columns(
     engine: &Engine,
-    group: GroupId,
+    shard: ShardId,
     range: ScanRange<'_>,
     (at, own): (u64, Option<u64>),
     columns: &[RowColumn],
     pieces: usize,
 ) -> Result<Vec<String>, StorageError> {
     let layout = RowLayout { types: types(), missing: Vec::new(), columns: columns.to_vec() };
-    let (view, mut progress) = (engine.view(group), Progress::new(at % 2 == 0));
+    let (view, mut progress) = (engine.view(shard), Progress::new(at % 2 == 0));
     let (mut out, mut lo) = (Vec::new(), range.lo.to_vec());
     let whole = columns.len() == 4;
     loop {
@@ -395,9 +395,9 @@ fn found_columns(
     }
 }
 
-fn found_scan(engine: &Engine, group: GroupId, range: ScanRange<'_>, at: u64, own: Option<u64>) -> Result<Vec<String>, StorageError> {
+fn found_scan(engine: &Engine, shard: ShardId, range: ScanRange<'_>, at: u64, own: Option<u64>) -> Result<Vec<String>, StorageError> {
     let mut out = Vec::new();
-    let end = engine.view(group).scan(range, Timestamp(at), own.map(|id| own_writes(id, at)), &mut |key, version, value| {
+    let end = engine.view(shard).scan(range, Timestamp(at), own.map(|id| own_writes(id, at)), &mut |key, version, value| {
         out.push(format!("{key:?}@{version}={:?}", Bytes::copy_from_slice(value)));
         ControlFlow::Continue(())
     })?;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use catalog::objects::{Enforcement, Index, IndexScope};
 use common::datum::Datum;
 use common::error::{Report, SqlError};
-use common::ids::{PartitionId, RelationId, Timestamp, WorkerId};
+use common::ids::{GroupId, PartitionId, RelationId, Timestamp};
 use futures::future::try_join_all;
 use rpc::worker_api::{FoundRow, GetRequest, LockMode, LockedRow, PartitionRef, ReadAt, Reading, WaitLimit};
 use schema::foreign_keys::CompiledKey;
@@ -32,7 +32,7 @@ pub(super) struct Wanted {
 
 /// Where something lies.
 struct Place {
-    worker: WorkerId,
+    group: GroupId,
     partition: PartitionRef,
     key: Bytes,
 }
@@ -118,7 +118,8 @@ async fn lock_those_there(session: &mut SessionState, target: &TargetTable, keys
     let mut locked = try_lock_keys(transaction, target.version, target.destination(), &keys, LockMode::ForKeyShare, skip).await?;
     let skipped: Vec<usize> = (0..keys.len()).filter(|at| locked[*at] == LockedRow::Skipped).collect();
     if !skipped.is_empty() {
-        let reading = Reading { catalog_version: target.version, at: ReadAt::Newest, own: Some(transaction.reading()), wait };
+        let reading =
+            Reading { catalog_version: target.version, at: ReadAt::Newest, own: Some(transaction.reading()), wait, may_follow: false };
         let places = skipped.iter().map(|at| Some(place_in(target, keys[*at].clone()))).collect();
         let seen = get(&coordinator, &reading, target.table.storage, places).await?;
         let (waited, absent): (Vec<_>, Vec<_>) = skipped.into_iter().zip(seen).partition(|(_, row)| row.is_some());
@@ -136,8 +137,8 @@ async fn lock_those_there(session: &mut SessionState, target: &TargetTable, keys
 }
 
 fn place_in(target: &TargetTable, key: Bytes) -> Place {
-    let (worker, partition) = target.destination().route(&key);
-    Place { worker, partition, key }
+    let (group, partition) = target.destination().route(&key);
+    Place { group, partition, key }
 }
 
 /// Whether the row at a key of the referencing table still references these values.
@@ -214,8 +215,8 @@ impl<'a> Lookup<'a> {
                 let global = global.ok_or_else(|| Report::internal("a unique index is not synchronous"))?;
                 let place = |wanted: &&Wanted| {
                     let key = self.encoded(&partitioning.key, wanted)?;
-                    let (worker, partition) = global.destination().route(&key);
-                    Ok(Some(Place { worker, partition, key }))
+                    let (group, partition) = global.destination().route(&key);
+                    Ok(Some(Place { group, partition, key }))
                 };
                 wanted.iter().map(place).collect::<Result<Vec<_>, Report>>()?
             }
@@ -234,10 +235,10 @@ impl<'a> Lookup<'a> {
         let values: Option<Vec<Datum>> = partitioning.columns.iter().map(value).collect();
         let values = values.ok_or_else(|| Report::internal("a local unique index lacks a partition column"))?;
         let prefix = partitioning.key.key(&values).map_err(|e| e.report())?;
-        let (worker, partition) = self.target.destination().route(&prefix);
+        let (group, partition) = self.target.destination().route(&prefix);
         let entry = self.encoded(&index.key, wanted)?;
         let key = [&partition.id.0.to_be_bytes()[..], &entry].concat().into();
-        Ok(Some(Place { worker, partition, key }))
+        Ok(Some(Place { group, partition, key }))
     }
 
     fn encoded(&self, schema: &partition::key::KeySchema, wanted: &Wanted) -> Result<Bytes, Report> {
@@ -256,15 +257,15 @@ async fn get(
     places: Vec<Option<Place>>,
 ) -> Result<Vec<Option<FoundRow>>, Report> {
     let mut rows = vec![None; places.len()];
-    let mut by_partition: BTreeMap<(WorkerId, PartitionId), Asked> = BTreeMap::new();
+    let mut by_partition: BTreeMap<(GroupId, PartitionId), Asked> = BTreeMap::new();
     for (at, place) in places.into_iter().enumerate() {
-        let Some(Place { worker, partition, key }) = place else { continue };
-        by_partition.entry((worker, partition.id)).or_insert_with(|| (partition, Vec::new())).1.push((at, key));
+        let Some(Place { group, partition, key }) = place else { continue };
+        by_partition.entry((group, partition.id)).or_insert_with(|| (partition, Vec::new())).1.push((at, key));
     }
-    let calls = by_partition.into_iter().map(|((worker, _), (partition, keys))| async move {
-        let context = reading.at_worker(worker);
+    let calls = by_partition.into_iter().map(|((group, _), (partition, keys))| async move {
+        let context = reading.at_group(group);
         let (places, keys): (Vec<usize>, Vec<Bytes>) = keys.into_iter().unzip();
-        let found = coordinator.worker(worker)?.get(GetRequest { context, relation, partition, keys }).await?;
+        let found = coordinator.leader(group)?.get(GetRequest { context, relation, partition, keys }).await?;
         Ok::<_, Report>((places, found))
     });
     for (places, found) in try_join_all(calls).await? {

@@ -47,7 +47,7 @@ fn partition_rows(relation: Oid, cut: &Partitioning, map: &PartitionMap, sizes: 
             big(partition.id.0),
             std::mem::replace(&mut lower, upper.clone()),
             upper,
-            worker_number(partition.worker),
+            worker_number(WorkerId(partition.group.0)),
             big(partition.epoch.0),
             size.map_or(NULL, |s| big(s.rows)),
             size.map_or(NULL, |s| big(s.bytes)),
@@ -93,7 +93,7 @@ pub(crate) fn workers(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
         let sizes = reading.sizes().await;
         let mut owned: HashMap<WorkerId, Vec<_>> = HashMap::new();
         for partition in reading.catalog.partition_maps().flat_map(|map| &map.partitions) {
-            owned.entry(partition.worker).or_default().push(partition.id);
+            owned.entry(WorkerId(partition.group.0)).or_default().push(partition.id);
         }
         let row = |worker: &catalog::objects::Worker| {
             let partitions = owned.get(&worker.id).map_or(&[][..], Vec::as_slice);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use common::datum::Datum;
-use common::ids::WorkerId;
+use common::ids::GroupId;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use rpc::locks::{LockTarget, LockWaiter};
@@ -16,8 +16,8 @@ pub(crate) fn lock_waits(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
         let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
         let mut waits = all_waits(coordinator).await;
-        waits.sort_by_key(|(worker, wait)| (wait.owner, *worker, wait.ticket));
-        let row = |(worker, wait): (WorkerId, LockWaiter)| {
+        waits.sort_by_key(|(group, wait)| (wait.owner, *group, wait.ticket));
+        let row = |(group, wait): (GroupId, LockWaiter)| {
             let kind = if matches!(wait.target, LockTarget::Row(_)) { "row" } else { lock_type(wait.target) };
             let table = match wait.target {
                 LockTarget::Row(table) | LockTarget::Table(table) => relation(reading.catalog, table),
@@ -27,7 +27,7 @@ pub(crate) fn lock_waits(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
             vec![
                 Datum::Int4(wait.owner.session),
                 Datum::Array(blockers.into_iter().map(Datum::Int4).collect()),
-                Datum::Int8(i64::from(worker.0)),
+                Datum::Int8(i64::from(group.0)),
                 text(kind),
                 table,
                 text(wait.mode.name()),

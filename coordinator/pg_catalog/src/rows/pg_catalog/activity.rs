@@ -3,7 +3,7 @@
 use catalog::objects::privileges::Members;
 use catalog::objects::roles::READ_ALL_STATS;
 use common::datum::Datum;
-use common::ids::{Oid, WorkerId};
+use common::ids::{GroupId, Oid};
 use common::interval::Interval;
 use executor::cursors::Cursor;
 use executor::session::prepared_statements::PreparedStatement;
@@ -139,7 +139,7 @@ pub(crate) fn uncounted(_: &Reading<'_>) -> Vec<Row> {
     vec![Vec::new()]
 }
 
-fn session_row(reading: &Reading<'_>, session: &SessionInfo, waits: &[(WorkerId, LockWaiter)]) -> Row {
+fn session_row(reading: &Reading<'_>, session: &SessionInfo, waits: &[(GroupId, LockWaiter)]) -> Row {
     let time = |micros: Option<i64>| micros.map_or(NULL, Datum::Timestamp);
     let wait = waits.iter().find(|(_, wait)| wait.owner.session == session.pid);
     let (wait_type, wait_event) = match (session.state, wait) {

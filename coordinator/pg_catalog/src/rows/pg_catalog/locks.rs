@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use catalog::state::CatalogState;
 use common::datum::Datum;
-use common::ids::{RelationId, TransactionId, WorkerId};
+use common::ids::{GroupId, RelationId, TransactionId};
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use rpc::locks::{HeldLock, LockTarget, LockWaiter};
@@ -24,18 +24,18 @@ const ANSWER_WAIT: Duration = Duration::from_secs(2);
 type Question<T> = fn(Arc<dyn WorkerApi>) -> BoxFuture<'static, Answer<Vec<T>>>;
 
 /// What all workers that answer say.
-async fn ask_all<T: Send + 'static>(coordinator: &Coordinator, ask: Question<T>) -> Vec<(WorkerId, T)> {
-    let workers: Vec<WorkerId> = coordinator.state().workers().map(|worker| worker.id).collect();
-    let asked = workers.into_iter().filter_map(|id| Some((id, coordinator.worker(id).ok()?))).map(|(id, worker)| async move {
-        let answer = tokio::time::timeout(ANSWER_WAIT, ask(worker)).await.ok().and_then(Result::ok).unwrap_or_default();
+async fn ask_all<T: Send + 'static>(coordinator: &Coordinator, ask: Question<T>) -> Vec<(GroupId, T)> {
+    let groups: Vec<GroupId> = coordinator.state().groups().map(|group| group.id).collect();
+    let asked = groups.into_iter().filter_map(|id| Some((id, coordinator.leader(id).ok()?))).map(|(id, group)| async move {
+        let answer = tokio::time::timeout(ANSWER_WAIT, ask(group)).await.ok().and_then(Result::ok).unwrap_or_default();
         answer.into_iter().map(|item| (id, item)).collect::<Vec<_>>()
     });
     join_all(asked).await.into_iter().flatten().collect()
 }
 
 /// Everybody who waits for a lock, and where.
-pub(crate) async fn all_waits(coordinator: &Coordinator) -> Vec<(WorkerId, LockWaiter)> {
-    ask_all(coordinator, |worker| async move { worker.lock_waits().await }.boxed()).await
+pub(crate) async fn all_waits(coordinator: &Coordinator) -> Vec<(GroupId, LockWaiter)> {
+    ask_all(coordinator, |group| async move { group.lock_waits().await }.boxed()).await
 }
 
 /// `pg_blocking_pids`: who is in the way of a session.
@@ -68,7 +68,7 @@ pub(crate) fn pg_locks(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
         let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
         let (held, waits) =
-            tokio::join!(ask_all(coordinator, |worker| async move { worker.held_locks().await }.boxed()), all_waits(coordinator));
+            tokio::join!(ask_all(coordinator, |group| async move { group.held_locks().await }.boxed()), all_waits(coordinator));
         // A table is locked at several workers.
         let mut held: Vec<HeldLock> = held.into_iter().map(|(_, lock)| lock).collect();
         held.sort_unstable_by_key(|lock| (lock.owner, lock.target, lock.mode));

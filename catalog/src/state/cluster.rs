@@ -1,0 +1,84 @@
+//! The workers, groups and settings in a state.
+
+use std::sync::Arc;
+
+use common::ids::{GroupId, WorkerId};
+
+use crate::objects::{ClusterSettings, Group, Worker, WorkerState};
+use crate::state::CatalogState;
+use crate::state::contents::Contents;
+
+/// The key of the cluster's settings.
+pub(crate) const SETTINGS: &str = "cluster";
+
+impl CatalogState {
+    /// A worker by id: also a removed one, and a node that only runs the catalog.
+    pub fn worker(&self, id: WorkerId) -> Option<&Arc<Worker>> {
+        self.contents().workers.get(&id)
+    }
+
+    /// All nodes with a directory that belong to the cluster or still hold a replica, by id.
+    pub fn hosts(&self) -> impl Iterator<Item = &Arc<Worker>> {
+        self.contents().workers.values().filter(|worker| !worker.is_removed || self.holds_replicas(worker.id))
+    }
+
+    /// Those of [`Self::hosts`] that store partitions.
+    pub fn workers(&self) -> impl Iterator<Item = &Arc<Worker>> {
+        self.hosts().filter(|worker| worker.shards > 0)
+    }
+
+    /// Whether a worker must keep any replica.
+    pub fn holds_replicas(&self, worker: WorkerId) -> bool {
+        self.all_groups().any(|group| group.replica_on(worker).is_some())
+    }
+
+    /// A group by id.
+    pub fn group(&self, id: GroupId) -> Option<&Arc<Group>> {
+        self.contents().groups.get(&id)
+    }
+
+    /// All groups by id; the catalog's is the first, once its node has registered.
+    pub fn all_groups(&self) -> impl Iterator<Item = &Arc<Group>> {
+        self.contents().groups.values()
+    }
+
+    /// The groups that store partitions, by id.
+    pub fn groups(&self) -> impl Iterator<Item = &Arc<Group>> {
+        self.all_groups().filter(|group| group.id != GroupId::CATALOG)
+    }
+
+    /// Whether a majority of a group's voters is up.
+    pub fn is_live(&self, group: GroupId) -> bool {
+        let is_up = |id| self.worker(id).is_some_and(|worker| worker.state == WorkerState::Up);
+        let voters = self.group(group).map_or(&[][..], |group| &group.members.voters);
+        2 * voters.iter().filter(|voter| is_up(voter.worker)).count() > voters.len()
+    }
+
+    /// Those of [`Self::groups`] that are [live](Self::is_live).
+    pub fn live_groups(&self) -> impl Iterator<Item = &Arc<Group>> {
+        self.groups().filter(|group| self.is_live(group.id))
+    }
+
+    /// The cluster's settings.
+    pub fn cluster_settings(&self) -> ClusterSettings {
+        self.contents().settings.get(&SETTINGS.to_owned()).map(|settings| ClusterSettings::clone(settings)).unwrap_or_default()
+    }
+}
+
+/// Adds or changes a worker. A new one founds a group, whose shards follow the worker's until it is replicated.
+pub(crate) fn put_worker(contents: &mut Contents, worker: &Worker) {
+    let id = GroupId::founded_by(worker.id);
+    let follows = contents.groups.get(&id).is_none_or(|group| !group.is_replicated && group.shards != worker.shards);
+    if follows && worker.shards > 0 && !worker.is_removed {
+        contents.groups.insert(id, Group::founded(id, worker.id, worker.shards));
+    }
+    contents.workers.insert(worker.id, worker.clone());
+}
+
+/// Gives each worker of a state from before format 3 the group that it has founded.
+pub(crate) fn add_founded_groups(contents: &mut Contents) {
+    let lacks_group = |worker: &&Arc<Worker>| !contents.groups.contains_key(&GroupId::founded_by(worker.id));
+    for worker in contents.workers.values().filter(lacks_group).cloned().collect::<Vec<_>>() {
+        put_worker(contents, &worker);
+    }
+}

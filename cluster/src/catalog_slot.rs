@@ -1,0 +1,278 @@
+//! A copy of the catalog in this process, and the service that runs while it leads.
+//!
+//! In a replica the catalog's keys ([`catalog::store::replicated`]) are the metadata of the engine, each behind [`PREFIX`]. The service writes behind,
+//! so each answer and each update of a watch waits here until all that the service had written by then is committed. A timestamp waits only for the
+//! oracle's own mark.
+
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use catalog::delta::Entry;
+use catalog::service::CatalogService;
+use catalog::store::Store as CatalogStore;
+use catalog::store::replicated::{Contents, Sink};
+use common::clock::Clock;
+use common::error::{Report, SqlError};
+use common::ids::{GroupId, ReplicaId, ShardId};
+use futures::{FutureExt, StreamExt};
+use parking_lot::Mutex;
+use replication::leadership::Ticket;
+use replication::replica::Options;
+use replication::store::Stored;
+use replication::{Leadership, Peer, Replica, ReplicaKey, Store};
+use rpc::calls::{CatalogCall, CatalogReply};
+use rpc::catalog_api::{CatalogApi, SequenceCall, UpdateStream};
+use rpc::error::RpcError;
+use rpc::host_api::{CatalogContext, Transport};
+use rpc::worker_api::Answer;
+use storage::{Engine, Frame, Record};
+use tokio::sync::SetOnce;
+use tokio_util::sync::CancellationToken;
+
+use crate::host::{CATALOG_ADDRESSES, Context};
+use crate::seat::{Seat, Tenure};
+use crate::steering;
+
+const PREFIX: &str = "catalog/";
+const GROUP: GroupId = GroupId::CATALOG;
+/// The directory of a catalog that is not replicated.
+pub const DIRECTORY: &str = "catalog";
+/// The key of the copy that the catalog begins with.
+pub(crate) const FIRST: ReplicaKey = ReplicaKey { group: GROUP, id: ReplicaId::FIRST };
+/// How long a leader that hands over may take to write what it has not stored yet.
+const FLUSH_WAIT: Duration = Duration::from_millis(300);
+/// After a failed attempt to make the catalog a Raft group.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// A running catalog.
+#[derive(Debug)]
+pub(crate) struct Serving {
+    service: Arc<CatalogService>,
+    sink: Option<Arc<RaftSink>>,
+}
+
+/// What a copy of the catalog needs of its process. It runs before the process has joined the cluster.
+#[derive(Clone)]
+pub(crate) struct Surroundings {
+    pub(crate) store: Arc<Store>,
+    pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) joined: Arc<SetOnce<Arc<Context>>>,
+}
+
+/// One copy of the catalog.
+#[derive(Debug)]
+pub(crate) struct CatalogSlot {
+    pub(crate) key: ReplicaKey,
+    pub(crate) seat: Seat<Serving>,
+    /// Empty until the catalog is replicated.
+    pub(crate) replica: OnceLock<Arc<Replica>>,
+}
+
+impl CatalogSlot {
+    pub(crate) fn new(key: ReplicaKey) -> Arc<Self> {
+        Arc::new(Self { key, seat: Seat::new(GROUP), replica: OnceLock::new() })
+    }
+
+    /// Serves from a store of its own until a second copy is wanted, and then as [`Self::run`].
+    pub(crate) async fn run_alone(
+        &self,
+        around: &Surroundings,
+        (files, service): (Arc<CatalogStore>, Arc<CatalogService>),
+        stop: &CancellationToken,
+    ) -> Result<(), Report> {
+        loop {
+            let tenure = self.seat.open(Serving { service: Arc::clone(&service), sink: None }, None);
+            common::tasks::spawn("watch_workers", Arc::clone(&service).watch_workers(tenure.ended.clone()));
+            let wanted = async {
+                let context = around.joined.wait().await;
+                context.await_replication(GROUP).await;
+                // Not while the disk is known to be full.
+                while around.store.journal().problem().is_some() {
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                context
+            };
+            let wanted = stop.run_until_cancelled(wanted).await;
+            self.seat.close();
+            service.shut_down();
+            let Some(context) = wanted else { return Ok(()) };
+            files.set_retired(true);
+            match Self::convert(around, &files).await {
+                Ok((stored, engine)) => {
+                    around.store.put(stored).await?;
+                    around.store.journal().set(CATALOG_ADDRESSES, &[&context.peer.address]).await?;
+                    around.store.discard(around.store.root().join(DIRECTORY)).await;
+                    return self.run(around, stored, Some(engine), context.peer.clone(), stop).await;
+                }
+                Err(error) => tracing::error!(%error, "the catalog could not be made a Raft group, and goes on with one copy"),
+            }
+            files.set_retired(false);
+            self.seat.open(Serving { service: Arc::clone(&service), sink: None }, None);
+            stop.run_until_cancelled(tokio::time::sleep(RETRY_PAUSE)).await;
+            self.seat.close();
+        }
+    }
+
+    /// Writes what a retired store holds into a new engine, and makes that a group of one.
+    async fn convert(around: &Surroundings, files: &CatalogStore) -> Result<(Stored, Arc<Engine>), Report> {
+        let stored = Stored { key: FIRST, shards: 1, generation: Some(1) };
+        let path = stored.path(around.store.root()).unwrap_or_default();
+        around.store.discard(path.clone()).await;
+        let (frame, engine) = (frame(files.export()?), around.store.open_engine(GROUP, path.clone(), 1, 0).await?);
+        let (written, disk) = (Arc::clone(&engine), Arc::clone(around.store.disk()));
+        let write = move || {
+            written.append(&[frame]).map_err(|error| error.report())?;
+            path.ancestors()
+                .skip(1)
+                .take(2)
+                .try_for_each(|parent| disk.sync_dir(parent))
+                .map_err(|error| Report::internal(error.to_string()))
+        };
+        common::tasks::blocking(write).await.map_err(|error| Report::internal(error.to_string()))??;
+        Ok((stored, engine))
+    }
+
+    /// Runs the replica until `stop`, and serves whenever it leads.
+    pub(crate) async fn run(
+        &self,
+        around: &Surroundings,
+        stored: Stored,
+        engine: Option<Arc<Engine>>,
+        peer: Peer,
+        stop: &CancellationToken,
+    ) -> Result<(), Report> {
+        let replica =
+            Replica::open(&around.store, Arc::clone(&around.transport), Options { stored, engine, peer, memory_bytes: 0 }).await?;
+        let replica = self.replica.get_or_init(|| replica);
+        let mut result = Ok(());
+        while result.is_ok()
+            && let Some(leadership) = stop.run_until_cancelled(replica.lead()).await
+        {
+            result = self.serve(around, replica, &leadership, stop).await;
+            leadership.end();
+        }
+        replica.close(true).await;
+        result
+    }
+
+    /// One term.
+    async fn serve(
+        &self,
+        around: &Surroundings,
+        replica: &Replica,
+        leadership: &Arc<Leadership>,
+        stop: &CancellationToken,
+    ) -> Result<(), Report> {
+        let engine = replica.engine().ok_or_else(|| Report::internal("a leader without data"))?;
+        let path = replica.stored().path(around.store.root()).unwrap_or_default();
+        let contents =
+            common::tasks::blocking(move || read(&engine, &path)).await.map_err(|error| Report::internal(error.to_string()))??;
+        let sink = Arc::new(RaftSink { leadership: Arc::clone(leadership), oracle: Mutex::default() });
+        let service = CatalogService::replicated(contents, Arc::clone(&sink) as Arc<dyn Sink>, Arc::clone(&around.clock));
+        let tenure = self.seat.open(Serving { service: Arc::clone(&service), sink: Some(sink) }, Some(Arc::clone(leadership)));
+        common::tasks::spawn("watch_workers", Arc::clone(&service).watch_workers(tenure.ended.clone()));
+        tracing::info!("this node leads the catalog");
+        let steered = async {
+            let context = around.joined.wait().await;
+            steering::steer(replica, &context.view, &context.leaving, &tenure.stays, &|_| std::future::ready(true).boxed()).await
+        };
+        let successor = tokio::select! {
+            biased;
+            () = leadership.ended() => None,
+            () = stop.cancelled() => None,
+            successor = Box::pin(steered) => Some(successor),
+        };
+        self.seat.close();
+        service.shut_down();
+        _ = tokio::time::timeout(FLUSH_WAIT, leadership.applied(leadership.propose([]))).await;
+        leadership.end();
+        if let Some(successor) = successor {
+            replica.hand_over(successor).await;
+        }
+        tracing::info!(handed_over = successor.is_some(), "this node does not lead the catalog any more");
+        Ok(())
+    }
+
+    /// Whether a node that is leaving has nothing to hand over here.
+    pub(crate) fn has_left(&self) -> bool {
+        self.replica.get().is_none_or(|replica| !replica.is_leader() || self.seat.stays())
+    }
+
+    /// See [`rpc::host_api::HostApi::call_catalog`].
+    pub(crate) async fn call(&self, context: CatalogContext, call: CatalogCall) -> Answer<CatalogReply> {
+        let tenure = self.seat.current()?;
+        let service = &tenure.service.service;
+        let is_timestamp = matches!(call, CatalogCall::Timestamps { .. });
+        let may_repeat = !matches!(call, CatalogCall::Sequence { call: SequenceCall::GiveBack { .. }, .. });
+        let reply = match (context.seen.map_or(Ok(()), |seen| service.require_position(seen)), call) {
+            (Err(error), _) => Err(error.into()),
+            (Ok(()), CatalogCall::Propose { base, changes }) => {
+                service.propose_once(context.proposal, base, &changes).map(CatalogReply::Propose)
+            }
+            (Ok(()), call) => call.run(service.as_ref()).await,
+        };
+        match tenure.is_committed(is_timestamp).await {
+            true => reply,
+            false if may_repeat => Err(RpcError::NotLeader(GROUP).into()),
+            false => Err(RpcError::LeaderLost(GROUP).into()),
+        }
+    }
+
+    /// See [`rpc::host_api::HostApi::watch_catalog`].
+    pub(crate) async fn watch(&self, context: CatalogContext) -> Answer<UpdateStream> {
+        let tenure = self.seat.current()?;
+        let is_known = context.seen.map_or(Ok(()), |seen| tenure.service.service.require_position(seen));
+        if !tenure.is_committed(false).await {
+            return Err(RpcError::NotLeader(GROUP).into());
+        }
+        is_known?;
+        let updates = tenure.service.service.watch().await?.take_until(tenure.ended.clone().cancelled_owned());
+        let committed = updates.then(move |update| {
+            let tenure = Arc::clone(&tenure);
+            async move { if tenure.is_committed(false).await { update } else { Err(RpcError::NotLeader(GROUP).into()) } }
+        });
+        Ok(committed.boxed())
+    }
+}
+
+impl Tenure<Serving> {
+    /// Waits until what the service has computed so far may be told: all of it, or only timestamps.
+    async fn is_committed(&self, only_oracle: bool) -> bool {
+        if let Some(RaftSink { leadership, oracle }) = self.service.sink.as_deref() {
+            let ticket = if only_oracle { *oracle.lock() } else { leadership.propose([]) };
+            if leadership.applied(ticket).await.is_err() {
+                return false;
+            }
+        }
+        self.confirm().await
+    }
+}
+
+#[derive(Debug)]
+struct RaftSink {
+    leadership: Arc<Leadership>,
+    /// Of the oracle's last mark.
+    oracle: Mutex<Ticket>,
+}
+
+impl Sink for RaftSink {
+    fn write(&self, entries: Vec<Entry>, moves_oracle: bool) {
+        let ticket = self.leadership.propose([frame(entries)]);
+        if moves_oracle {
+            *self.oracle.lock() = ticket;
+        }
+    }
+}
+
+/// The frame that writes entries of the catalog.
+pub(crate) fn frame(entries: Vec<Entry>) -> Frame {
+    entries.into_iter().map(|Entry { key, value }| (ShardId(0), Record::Metadata { key: format!("{PREFIX}{key}").into(), value })).collect()
+}
+
+/// The catalog in the engine at that path.
+pub(crate) fn read(engine: &Engine, path: &Path) -> Result<Contents, Report> {
+    let entries = engine.metadata_with_prefix(ShardId(0), PREFIX.as_bytes()).into_iter();
+    Ok(Contents::decode(path, entries.map(|(key, value)| (String::from_utf8_lossy(&key[PREFIX.len()..]).into_owned(), value)).collect())?)
+}

@@ -1,0 +1,154 @@
+//! A replica of a group in this process, and the worker that serves the group while the replica leads.
+
+mod calls;
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use common::error::Report;
+use common::ids::GroupId;
+use futures::FutureExt;
+use replication::replica::Options;
+use replication::store::Stored;
+use replication::{Leadership, Replica, ReplicaKey};
+use storage::{Engine, Frame};
+use tokio_util::sync::CancellationToken;
+use worker::{ReplicatedLog, Worker, WorkerError};
+
+use self::calls::{Follower, Serving};
+use crate::host::Context;
+use crate::seat::Seat;
+use crate::steering::{self, DRAIN_FIRST, MOVE_PAUSE, MOVE_PAUSE_MAX};
+
+/// Between closed timestamps.
+const ANNOUNCE: Duration = Duration::from_millis(250);
+/// How long a leader that hands over may take to write its deferred decisions.
+const FLUSH_WAIT: Duration = Duration::from_millis(300);
+
+/// One replica of a group.
+#[derive(Debug)]
+pub(crate) struct GroupSlot {
+    pub(crate) key: ReplicaKey,
+    context: Arc<Context>,
+    pub(crate) seat: Seat<Serving>,
+    /// Empty until the group is replicated.
+    pub(crate) replica: OnceLock<Arc<Replica>>,
+    follower: Follower,
+}
+
+impl GroupSlot {
+    pub(crate) fn new(key: ReplicaKey, context: Arc<Context>) -> Arc<Self> {
+        Arc::new(Self { key, context, seat: Seat::new(key.group), replica: OnceLock::new(), follower: Follower::default() })
+    }
+
+    /// Serves the founded group without Raft until the catalog wants it replicated, and then as [`Self::run`].
+    pub(crate) async fn run_alone(&self, engine: Arc<Engine>, worker: Arc<Worker>, stop: &CancellationToken) -> Result<(), Report> {
+        let tenure = self.seat.open(Serving::new(Arc::clone(&worker)), None);
+        let is_wanted = stop.run_until_cancelled(async {
+            self.context.await_replication(self.key.group).await;
+            let mut pause = MOVE_PAUSE;
+            while !tenure.service.drain(DRAIN_FIRST).await {
+                tokio::time::sleep(pause).await;
+                pause = (MOVE_PAUSE_MAX / 4).min(2 * pause);
+            }
+        });
+        let is_wanted = is_wanted.await.is_some();
+        self.seat.close();
+        if !is_wanted {
+            worker.shut_down().await;
+            return Ok(());
+        }
+        worker.stop().await;
+        self.context.registered.move_to_journal().await?;
+        let stored = Stored { key: self.key, shards: engine.shards(), generation: Some(0) };
+        self.context.store.put(stored).await?;
+        self.run(stored, Some(engine), stop).await
+    }
+
+    /// Runs the replica until `stop`, and serves the group whenever it leads.
+    pub(crate) async fn run(&self, stored: Stored, engine: Option<Arc<Engine>>, stop: &CancellationToken) -> Result<(), Report> {
+        let Context { store, transport, peer, leaving, .. } = &*self.context;
+        let memory_bytes = self.context.memory_share();
+        let replica = Replica::open(store, Arc::clone(transport), Options { stored, engine, peer: peer.clone(), memory_bytes }).await?;
+        let replica = self.replica.get_or_init(|| replica);
+        let mut result = Ok(());
+        while result.is_ok()
+            && let Some(leadership) = stop.run_until_cancelled(replica.lead()).await
+        {
+            result = self.serve(replica, &leadership, stop).await;
+            leadership.end();
+        }
+        replica.close(leaving.is_cancelled()).await;
+        result
+    }
+
+    /// One term.
+    async fn serve(&self, replica: &Replica, leadership: &Arc<Leadership>, stop: &CancellationToken) -> Result<(), Report> {
+        let (group, Context { view, leaving, environment, .. }) = (self.key.group, &*self.context);
+        let engine = replica.engine().ok_or_else(|| Report::internal("a leader without data"))?;
+        let log = Arc::new(TermLog { group, leadership: Arc::clone(leadership) });
+        let worker = Box::pin(Worker::serve(group, engine, Some(log), environment.clone())).await?;
+        let tenure = self.seat.open(Serving::new(Arc::clone(&worker)), Some(Arc::clone(leadership)));
+        tracing::info!(%group, "this node leads the group");
+        let drain = |limit| tenure.service.drain(limit).boxed();
+        let successor = tokio::select! {
+            biased;
+            () = leadership.ended() => None,
+            () = stop.cancelled() => None,
+            successor = Box::pin(steering::steer(replica, view, leaving, &tenure.stays, &drain)) => Some(successor),
+            never = announce(replica, &worker) => match never {},
+        };
+        self.seat.close();
+        let mut stopped = std::pin::pin!(worker.stop());
+        if tokio::time::timeout(FLUSH_WAIT, &mut stopped).await.is_err() {
+            leadership.end();
+            stopped.await;
+        }
+        leadership.end();
+        if let Some(successor) = successor {
+            replica.hand_over(successor).await;
+        }
+        tracing::info!(%group, handed_over = successor.is_some(), "this node does not lead the group any more");
+        Ok(())
+    }
+
+    /// Whether a node that is leaving has nothing to hand over here.
+    pub(crate) fn has_left(&self) -> bool {
+        self.replica.get().is_none_or(|replica| !replica.is_leader() || self.seat.stays())
+    }
+}
+
+async fn announce(replica: &Replica, worker: &Worker) -> std::convert::Infallible {
+    loop {
+        let next = tokio::time::sleep(ANNOUNCE);
+        match worker.closed_timestamp().await {
+            // A member that does not answer delays no other.
+            Ok(closed) => _ = tokio::time::timeout(ANNOUNCE, replica.announce(closed)).await,
+            Err(error) => tracing::debug!(%error, "no timestamp could be closed"),
+        }
+        next.await;
+    }
+}
+
+/// The log of one term, as its worker sees it.
+struct TermLog {
+    group: GroupId,
+    leadership: Arc<Leadership>,
+}
+
+#[async_trait]
+impl ReplicatedLog for TermLog {
+    async fn append(&self, frames: Vec<Frame>) -> Result<(), WorkerError> {
+        let ticket = self.leadership.propose(frames.into_iter().filter(|frame| !frame.is_empty()));
+        self.leadership.applied(ticket).await.map_err(|_| WorkerError::Deposed(self.group))
+    }
+
+    async fn confirm(&self) -> Result<(), WorkerError> {
+        self.leadership.confirm().await.map_err(|_| WorkerError::Deposed(self.group))
+    }
+
+    fn frame_bytes_max(&self) -> usize {
+        replication::leadership::FRAME_BYTES_MAX
+    }
+}

@@ -1,0 +1,161 @@
+//! Calls for a group: to its worker while this replica leads, and reads at a closed timestamp to a worker that only follows.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use common::ids::{GroupId, Timestamp, TransactionId};
+use futures::StreamExt;
+use parking_lot::Mutex;
+use rpc::calls::{WorkerCall, WorkerReply};
+use rpc::error::RpcError;
+use rpc::worker_api::{Answer, BatchStream, CommitResponse, FragmentRequest, PrepareResponse, WorkerApi};
+use storage::{Engine, Frame};
+use tokio::sync::watch;
+use worker::{ReplicatedLog, Worker, WorkerError};
+
+use super::GroupSlot;
+use crate::seat::Tenure;
+
+/// Between looks at a group that is being drained.
+const DRAIN_POLL: Duration = Duration::from_millis(2);
+
+/// A worker, and what would be lost if it stopped now.
+#[derive(Debug)]
+pub(crate) struct Serving {
+    worker: Arc<Worker>,
+    /// Calls that take locks, and streams.
+    busy: Arc<AtomicUsize>,
+    /// Such calls wait, unless their transaction holds something here already.
+    is_draining: watch::Sender<bool>,
+}
+
+/// Counts as busy until it is dropped.
+struct Busy(Arc<AtomicUsize>);
+
+impl Drop for Busy {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+/// Lets new transactions in again when it is dropped.
+struct Reopen<'a>(&'a watch::Sender<bool>);
+
+impl Drop for Reopen<'_> {
+    fn drop(&mut self) {
+        self.0.send_replace(false);
+    }
+}
+
+impl Serving {
+    pub(super) fn new(worker: Arc<Worker>) -> Self {
+        Self { worker, busy: Arc::default(), is_draining: watch::Sender::new(false) }
+    }
+
+    /// See [`crate::steering::Drain`].
+    pub(super) async fn drain(&self, limit: Duration) -> bool {
+        self.is_draining.send_replace(true);
+        let reopen = Reopen(&self.is_draining);
+        let is_quiet = || self.busy.load(Ordering::SeqCst) == 0;
+        let drained = async {
+            while !(is_quiet() && self.worker.is_idle() && is_quiet()) {
+                tokio::time::sleep(DRAIN_POLL).await;
+            }
+        };
+        tokio::time::timeout(limit, drained).await.map(|()| std::mem::forget(reopen)).is_ok()
+    }
+}
+
+impl Tenure<Serving> {
+    /// Lets a call in that a change of the leader would make fail; `None` if the tenure ends first.
+    async fn admit(&self, transaction: Option<TransactionId>) -> Option<Busy> {
+        let Serving { worker, busy, is_draining } = &self.service;
+        while !self.ended.is_cancelled() {
+            busy.fetch_add(1, Ordering::SeqCst);
+            let busy = Busy(Arc::clone(busy));
+            if !*is_draining.borrow() || transaction.is_some_and(|id| worker.knows(id)) {
+                return Some(busy);
+            }
+            drop(busy);
+            self.ended.run_until_cancelled(is_draining.subscribe().wait_for(|is_draining| !is_draining)).await;
+        }
+        None
+    }
+}
+
+/// The worker for follower reads, and the engine that it reads.
+#[derive(Debug, Default)]
+pub(super) struct Follower(Mutex<Option<(Weak<Engine>, Arc<Worker>)>>);
+
+impl GroupSlot {
+    /// See [`rpc::host_api::HostApi::call`].
+    pub(crate) async fn call(&self, call: WorkerCall) -> Answer<WorkerReply> {
+        if let Some(follower) = self.follower(call.follower_snapshot())? {
+            return call.run(follower.as_ref()).await;
+        }
+        let (group, tenure) = (self.key.group, self.seat.current()?);
+        let busy = match call.locker() {
+            Some(transaction) => Some(tenure.admit(transaction).await.ok_or(RpcError::NotLeader(group))?),
+            None => None,
+        };
+        let reply = tenure.ended.run_until_cancelled(call.run(tenure.service.worker.as_ref())).await;
+        match reply {
+            // What is in the log stands, whoever leads.
+            Some(reply @ Ok(WorkerReply::Commit(CommitResponse::Committed(_)) | WorkerReply::Prepare(PrepareResponse::Voted(_)))) => reply,
+            Some(reply) if tenure.confirm().await => reply,
+            _ if busy.is_some() => Err(RpcError::LeaderLost(group).into()),
+            // All other calls can be repeated, whatever they have done.
+            _ => Err(RpcError::NotLeader(group).into()),
+        }
+    }
+
+    /// See [`rpc::host_api::HostApi::fragment`].
+    pub(crate) async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream> {
+        if let Some(follower) = self.follower(request.context.follower_snapshot())? {
+            return follower.fragment(request).await;
+        }
+        let (group, tenure) = (self.key.group, self.seat.current()?);
+        let busy = tenure.admit(request.context.own.map(|own| own.transaction)).await.ok_or(RpcError::NotLeader(group))?;
+        let opened = tenure.ended.run_until_cancelled(tenure.service.worker.fragment(request)).await;
+        let batches = opened.ok_or(RpcError::NotLeader(group))??;
+        let until_ended =
+            futures::stream::try_unfold((batches, tenure.ended.clone(), busy), move |(mut batches, ended, busy)| async move {
+                let next = ended.run_until_cancelled(batches.next()).await.ok_or(RpcError::LeaderLost(group))?;
+                Ok(next.transpose()?.map(|batch| (batch, (batches, ended, busy))))
+            });
+        Ok(until_ended.boxed())
+    }
+
+    /// The worker for a read that any replica may answer, if this one has that snapshot.
+    fn follower(&self, snapshot: Option<Timestamp>) -> Answer<Option<Arc<Worker>>> {
+        let Some((at, replica)) = snapshot.zip(self.replica.get()) else { return Ok(None) };
+        let has_snapshot = replica.closed().is_some_and(|closed| (closed.oldest..=closed.newest).contains(&at));
+        let Some(engine) = replica.engine().filter(|_| has_snapshot) else { return Ok(None) };
+        let mut follower = self.follower.0.lock();
+        if follower.as_ref().is_none_or(|(known, _)| known.as_ptr() != Arc::as_ptr(&engine)) {
+            let (group, known) = (self.key.group, Arc::downgrade(&engine));
+            *follower = Some((known, Worker::follow(group, engine, Arc::new(ReadOnly(group)), self.context.environment.clone())?));
+        }
+        Ok(follower.as_ref().map(|(_, worker)| Arc::clone(worker)))
+    }
+}
+
+/// The log as a worker sees it that only follows: the closed timestamp stands in for the lease.
+struct ReadOnly(GroupId);
+
+#[async_trait]
+impl ReplicatedLog for ReadOnly {
+    async fn append(&self, _: Vec<Frame>) -> Result<(), WorkerError> {
+        Err(WorkerError::Deposed(self.0))
+    }
+
+    async fn confirm(&self) -> Result<(), WorkerError> {
+        Ok(())
+    }
+
+    fn frame_bytes_max(&self) -> usize {
+        0
+    }
+}

@@ -1,0 +1,106 @@
+//! The calls that a host answers.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use common::error::Report;
+use common::ids::{GroupId, WorkerId};
+use replication::{Replica, ReplicaKey};
+use rpc::calls::{CatalogCall, CatalogReply, WorkerCall, WorkerReply};
+use rpc::catalog_api::UpdateStream;
+use rpc::error::RpcError;
+use rpc::host_api::{self, Addressee, CatalogContext, HostApi, LeaderReply, MemberStatus, ReplicaMessage, ReplicaStatus};
+use rpc::worker_api::{Answer, BatchStream, FragmentRequest};
+
+use super::Host;
+use crate::catalog_slot::CatalogSlot;
+use crate::group_slot::GroupSlot;
+
+impl Host {
+    fn misaddressed(&self, meant: impl std::fmt::Display) -> Report {
+        let own = match self.id() {
+            _ if self.options.storage.shards == 0 => "the catalog".to_owned(),
+            Some(id) => format!("worker {id}"),
+            None => "a worker that has not joined yet".to_owned(),
+        };
+        RpcError::Misaddressed(format!("is {own}, not {meant}")).into()
+    }
+
+    fn group(&self, to: Addressee) -> Answer<Arc<GroupSlot>> {
+        if self.options.storage.shards == 0 || self.id().is_some_and(|id| id != to.worker) {
+            return Err(self.misaddressed(format_args!("worker {}", to.worker)));
+        }
+        self.groups.load().get(&to.group).cloned().ok_or_else(|| RpcError::NotLeader(to.group).into())
+    }
+
+    fn catalog_slot(&self) -> Answer<Arc<CatalogSlot>> {
+        match self.catalog.load_full() {
+            Some(slot) => Ok(slot),
+            None if self.options.runs_catalog => Err(RpcError::NotLeader(GroupId::CATALOG).into()),
+            None => Err(self.misaddressed("the catalog")),
+        }
+    }
+
+    fn status(&self, worker: WorkerId, key: ReplicaKey, is_leader: bool, replica: Option<&Arc<Replica>>) -> ReplicaStatus {
+        let alone = MemberStatus { replica: host_api::Replica { id: key.id, worker }, is_voter: true, is_reachable: true, lag_ms: Some(0) };
+        ReplicaStatus {
+            group: key.group,
+            replica: key.id,
+            is_leader,
+            has_data: replica.map_or(is_leader, |replica| replica.engine().is_some()),
+            closed: replica.and_then(|replica| replica.closed()),
+            members: if is_leader { replica.map_or_else(|| vec![alone], |replica| replica.member_statuses()) } else { Vec::new() },
+            problem: replica.map_or_else(|| self.store().journal().problem(), |replica| replica.problem()),
+        }
+    }
+}
+
+#[async_trait]
+impl HostApi for Host {
+    async fn call(&self, to: Addressee, call: WorkerCall) -> Answer<WorkerReply> {
+        self.group(to)?.call(call).await
+    }
+
+    async fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answer<BatchStream> {
+        self.group(to)?.fragment(request).await
+    }
+
+    async fn call_catalog(&self, context: CatalogContext, call: CatalogCall) -> Answer<CatalogReply> {
+        self.catalog_slot()?.call(context, call).await
+    }
+
+    async fn watch_catalog(&self, context: CatalogContext) -> Answer<UpdateStream> {
+        self.catalog_slot()?.watch(context).await
+    }
+
+    async fn await_leader(&self, group: GroupId) -> Answer<LeaderReply> {
+        if group != GroupId::CATALOG {
+            let Some(slot) = self.groups.load().get(&group).cloned() else { return Ok(LeaderReply::default()) };
+            return Ok(LeaderReply { is_leader: slot.seat.await_serving().await, ..LeaderReply::default() });
+        }
+        let is_leader = match self.catalog.load_full() {
+            Some(slot) => slot.seat.await_serving().await,
+            None => false,
+        };
+        let known = self.context().filter(|_| !is_leader).map(|context| context.view.route.0.addresses()).unwrap_or_default();
+        Ok(LeaderReply { is_leader, catalog_addresses: known.into_iter().filter(|address| address != super::OWN_ADDRESS).collect() })
+    }
+
+    async fn replicas(&self, worker: WorkerId) -> Answer<Vec<ReplicaStatus>> {
+        if self.id() != Some(worker) {
+            return Err(self.misaddressed(format_args!("worker {worker}")));
+        }
+        let (catalog, groups) = (self.catalog.load(), self.groups.load());
+        let catalog = catalog.iter().map(|slot| self.status(worker, slot.key, slot.seat.is_serving(), slot.replica.get()));
+        Ok(catalog.chain(groups.values().map(|slot| self.status(worker, slot.key, slot.seat.is_serving(), slot.replica.get()))).collect())
+    }
+
+    async fn deliver(&self, ReplicaMessage { group, to, body }: ReplicaMessage) -> Answer<Bytes> {
+        let replica = match group {
+            GroupId::CATALOG => self.catalog.load().as_ref().and_then(|slot| slot.replica.get().cloned()),
+            _ => self.groups.load().get(&group).and_then(|slot| slot.replica.get().cloned()),
+        };
+        Box::pin(replica.filter(|replica| replica.key().id == to).ok_or(RpcError::NotLeader(group))?.handle(&body)).await
+    }
+}

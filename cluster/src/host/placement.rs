@@ -1,0 +1,149 @@
+//! Keeps the replicas of this process as the catalog lists them: it creates the ones that it is given, and removes the ones that are gone.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::objects::Group;
+use catalog::state::CatalogState;
+use common::error::Report;
+use common::ids::{GroupId, ReplicaId};
+use replication::store::{FOUNDED, Stored};
+use replication::{Peer, Replica, ReplicaKey};
+use storage::Engine;
+use worker::Worker;
+
+use super::{CATALOG_ADDRESSES, Context, Host};
+use crate::catalog_slot::CatalogSlot;
+use crate::group_slot::GroupSlot;
+use crate::view::catalog_addresses;
+
+/// Between looks, beside those after each change of the catalog.
+const LOOK: Duration = Duration::from_secs(1);
+
+impl Host {
+    /// Starts the founded group, which is not replicated.
+    pub(super) async fn start_founded(&self, context: &Arc<Context>, engine: Arc<Engine>) -> Result<(), Report> {
+        let key = ReplicaKey { group: GroupId::founded_by(context.peer.worker), id: ReplicaId::FIRST };
+        let worker = Worker::serve(key.group, Arc::clone(&engine), None, context.environment.clone()).await?;
+        let slot = self.add_group(key, context);
+        self.spawn(key, |stop| async move { Box::pin(slot.run_alone(engine, worker, &stop)).await });
+        Ok(())
+    }
+
+    pub(super) fn start_catalog(&self, stored: Stored, peer: Peer) {
+        let (slot, around) = (CatalogSlot::new(stored.key), self.around.clone());
+        self.catalog.store(Some(Arc::clone(&slot)));
+        self.spawn(stored.key, |stop| async move { Box::pin(slot.run(&around, stored, None, peer, &stop)).await });
+    }
+
+    fn add_group(&self, key: ReplicaKey, context: &Arc<Context>) -> Arc<GroupSlot> {
+        let (slot, mut groups) = (GroupSlot::new(key, Arc::clone(context)), BTreeMap::clone(&self.groups.load()));
+        groups.insert(key.group, Arc::clone(&slot));
+        self.groups.store(Arc::new(groups));
+        slot
+    }
+
+    /// The replicas that run Raft.
+    pub(super) fn replicas_running(&self) -> Vec<Arc<Replica>> {
+        let (groups, catalog) = (self.groups.load(), self.catalog.load());
+        groups
+            .values()
+            .map(|slot| &slot.replica)
+            .chain(catalog.iter().map(|slot| &slot.replica))
+            .filter_map(|replica| replica.get().cloned())
+            .collect()
+    }
+
+    pub(super) async fn follow_placement(self: Arc<Self>, context: Arc<Context>) {
+        let mut versions = context.view.cache.subscribe();
+        while !self.stop_tasks.is_cancelled() {
+            let Some(placed) = self.stop_tasks.run_until_cancelled(self.place(&context, &context.view.cache.current())).await else {
+                return;
+            };
+            if let Err(error) = placed {
+                return self.store().journal().fail(error);
+            }
+            if let Err(error) = self.store().trim().await {
+                tracing::warn!(%error, "the journal could not be trimmed");
+            }
+            self.stop_tasks.run_until_cancelled(tokio::time::timeout(LOOK, versions.changed())).await;
+        }
+    }
+
+    async fn place(&self, context: &Arc<Context>, state: &CatalogState) -> Result<(), Report> {
+        let store = self.store();
+        let own = |group: &Arc<Group>| Some((ReplicaKey { group: group.id, id: group.replica_on(context.peer.worker)?.id }, group.shards));
+        let listed: BTreeMap<ReplicaKey, u32> = state.all_groups().filter_map(own).collect();
+        for stored in store.replicas()?.into_iter().filter(|stored| !listed.contains_key(&stored.key)) {
+            self.remove(stored.key).await?;
+        }
+        let stored = store.replicas()?;
+        for (key, shards) in listed {
+            if self.running.lock().contains_key(&key) || context.leaving.is_cancelled() {
+                continue;
+            }
+            let known = stored.iter().find(|stored| stored.key == key).copied();
+            // The identity has moved to the journal, and a crash has come before the replica was noted there.
+            let is_founded = key == ReplicaKey { group: GroupId::founded_by(context.peer.worker), id: ReplicaId::FIRST };
+            let generation = (is_founded && store.exists(&store.root().join(FOUNDED))).then_some(0);
+            let stored = known.unwrap_or(Stored { key, shards, generation });
+            if known.is_none() {
+                store.put(stored).await?;
+            }
+            if key.group == GroupId::CATALOG {
+                self.start_catalog(stored, context.peer.clone());
+            } else {
+                let slot = self.add_group(key, context);
+                self.spawn(key, |stop| async move { Box::pin(slot.run(stored, None, &stop)).await });
+            }
+        }
+        self.note_addresses(context, state).await
+    }
+
+    async fn remove(&self, key: ReplicaKey) -> Result<(), Report> {
+        if key.group == GroupId::CATALOG {
+            self.catalog.store(None);
+        } else {
+            self.groups.rcu(|groups| {
+                groups.iter().filter(|(_, slot)| slot.key != key).map(|(id, slot)| (*id, Arc::clone(slot))).collect::<BTreeMap<_, _>>()
+            });
+        }
+        self.stop_slots(|running| running == key).await;
+        // Read again: a snapshot may have been installed until now.
+        for stored in self.store().replicas()?.into_iter().filter(|stored| stored.key == key) {
+            self.store().remove(stored).await?;
+        }
+        tracing::info!(replica = %key, "a replica that is not needed any more is removed");
+        Ok(())
+    }
+
+    /// Tells the replicas where the other nodes are, and notes where the catalog is, for the next start.
+    async fn note_addresses(&self, context: &Context, state: &CatalogState) -> Result<(), Report> {
+        for replica in self.replicas_running() {
+            let workers = state
+                .group(replica.key().group)
+                .into_iter()
+                .flat_map(|group| group.replicas())
+                .filter_map(|held| state.worker(held.worker));
+            replica.set_addresses(
+                workers
+                    .filter(|worker| !worker.address.is_empty())
+                    .map(|worker| (worker.id, worker.address.clone()))
+                    .collect::<HashMap<_, _>>(),
+            );
+        }
+        let journal = self.store().journal();
+        let known: Option<Vec<String>> = journal.get(CATALOG_ADDRESSES)?;
+        let now = match catalog_addresses(state) {
+            // The founder notes by this key that its own store has been replaced.
+            Some(_) if self.is_founder && known.is_none() => None,
+            None if self.options.runs_catalog && !self.is_founder => Some(context.view.route.0.addresses()),
+            addresses => addresses,
+        };
+        match now.filter(|now| known.as_ref() != Some(now) && journal.problem().is_none()) {
+            Some(now) => journal.set(CATALOG_ADDRESSES, &now).await,
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! The door between calls and whoever serves a group in this process now.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use common::ids::GroupId;
+use replication::Leadership;
+use rpc::error::RpcError;
+use rpc::host_api::LEADER_POLL;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+/// A service, for as long as it may answer.
+#[derive(Debug)]
+pub(crate) struct Tenure<T> {
+    pub(crate) service: T,
+    /// `None` for a group that is not replicated.
+    pub(crate) leadership: Option<Arc<Leadership>>,
+    /// Cancelled at the end of the leadership, or before.
+    pub(crate) ended: CancellationToken,
+    /// The node is leaving, and has found nobody to take over.
+    pub(crate) stays: AtomicBool,
+}
+
+impl<T> Tenure<T> {
+    /// Whether no other service has answered for the group up to this call.
+    pub(crate) async fn confirm(&self) -> bool {
+        let has_led = match &self.leadership {
+            Some(leadership) => leadership.confirm().await.is_ok(),
+            None => true,
+        };
+        has_led && !self.ended.is_cancelled()
+    }
+}
+
+/// Holds the current tenure of one group, if there is one.
+#[derive(Debug)]
+pub(crate) struct Seat<T> {
+    group: GroupId,
+    tenure: watch::Sender<Option<Arc<Tenure<T>>>>,
+}
+
+impl<T> Seat<T> {
+    pub(crate) fn new(group: GroupId) -> Self {
+        Self { group, tenure: watch::Sender::new(None) }
+    }
+
+    /// Lets calls in.
+    pub(crate) fn open(&self, service: T, leadership: Option<Arc<Leadership>>) -> Arc<Tenure<T>> {
+        let ended = leadership.as_ref().map_or_else(CancellationToken::new, |leadership| leadership.token());
+        let tenure = Arc::new(Tenure { service, leadership, ended, stays: AtomicBool::new(false) });
+        self.tenure.send_replace(Some(Arc::clone(&tenure)));
+        tenure
+    }
+
+    /// Ends the tenure, and the calls that it has let in.
+    pub(crate) fn close(&self) {
+        if let Some(tenure) = self.tenure.send_replace(None) {
+            tenure.ended.cancel();
+        }
+    }
+
+    pub(crate) fn current(&self) -> Result<Arc<Tenure<T>>, RpcError> {
+        self.tenure.borrow().clone().filter(|tenure| !tenure.ended.is_cancelled()).ok_or(RpcError::NotLeader(self.group))
+    }
+
+    /// Whether it has a tenure with a lease.
+    pub(crate) fn is_serving(&self) -> bool {
+        self.current().is_ok_and(|tenure| tenure.leadership.as_ref().is_none_or(|leadership| leadership.has_lease()))
+    }
+
+    /// See [`Tenure::stays`].
+    pub(crate) fn stays(&self) -> bool {
+        self.current().is_ok_and(|tenure| tenure.stays.load(Ordering::SeqCst))
+    }
+
+    /// See [`rpc::host_api::HostApi::await_leader`].
+    pub(crate) async fn await_serving(&self) -> bool {
+        let serving = async {
+            let mut changes = self.tenure.subscribe();
+            loop {
+                if let Ok(tenure) = self.current()
+                    && tenure.confirm().await
+                {
+                    return;
+                }
+                // The sender is `self`: it cannot be gone.
+                _ = changes.changed().await;
+            }
+        };
+        tokio::time::timeout(LEADER_POLL, serving).await.is_ok()
+    }
+}

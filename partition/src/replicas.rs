@@ -1,0 +1,111 @@
+//! Which nodes hold the copies of a group.
+//!
+//! A group has the largest odd number of copies that the setting and the nodes allow, each on another node, spread over the zones as evenly as
+//! possible. A copy stays where it is unless one of these rules needs it elsewhere; in particular it stays on a node that is only down.
+
+use common::ids::WorkerId;
+
+/// A node that can hold a copy.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Node<'a> {
+    pub id: WorkerId,
+    pub zone: &'a str,
+    pub is_up: bool,
+    /// The copies of other groups that it holds.
+    pub load: usize,
+}
+
+/// The number of copies that a setting asks of so many nodes.
+pub fn copies(setting: usize, nodes: usize) -> usize {
+    (setting.min(nodes).max(1) - 1) | 1
+}
+
+/// The nodes that should hold a group that `current` hold now, the longest holder first. A current holder that is not among `nodes` is leaving.
+/// The answer is `current` as long as too few nodes are up for a change.
+pub fn place(current: &[WorkerId], nodes: &[Node<'_>], setting: usize) -> Vec<WorkerId> {
+    let mut chosen: Vec<Node<'_>> = current.iter().filter_map(|id| nodes.iter().find(|node| node.id == *id)).copied().collect();
+    let mut spare: Vec<Node<'_>> = nodes.iter().filter(|node| node.is_up && !current.contains(&node.id)).copied().collect();
+    let available = chosen.len() + spare.len();
+    let count = copies(setting, available);
+    if available == 0 || (count < copies(setting, nodes.len()) && count <= current.len()) {
+        return current.to_vec();
+    }
+    while chosen.len() > count {
+        chosen.remove(worst(&chosen));
+    }
+    while let Some(next) = best(&spare, &chosen).filter(|_| chosen.len() < count) {
+        chosen.push(spare.remove(next));
+    }
+    while let Some(next) = best(&spare, &chosen).filter(|_| chosen.iter().all(|node| node.is_up)) {
+        let leaving = worst(&chosen);
+        if in_zone(&chosen, spare[next].zone) + 1 >= in_zone(&chosen, chosen[leaving].zone) {
+            break;
+        }
+        chosen.remove(leaving);
+        chosen.push(spare.remove(next));
+    }
+    chosen.iter().map(|node| node.id).collect()
+}
+
+fn in_zone(chosen: &[Node<'_>], zone: &str) -> usize {
+    chosen.iter().filter(|node| node.zone == zone).count()
+}
+
+/// The place of the spare node that adds most.
+fn best(spare: &[Node<'_>], chosen: &[Node<'_>]) -> Option<usize> {
+    (0..spare.len()).min_by_key(|at| (in_zone(chosen, spare[*at].zone), spare[*at].load, spare[*at].id))
+}
+
+/// The place of the chosen node that adds least.
+fn worst(chosen: &[Node<'_>]) -> usize {
+    (0..chosen.len()).max_by_key(|at| (!chosen[*at].is_up, in_zone(chosen, chosen[*at].zone), *at)).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn nodes<'a>(described: &[(&'a str, bool)]) -> Vec<Node<'a>> {
+        (1..).zip(described).map(|(id, (zone, is_up))| Node { id: WorkerId(id), zone, is_up: *is_up, load: 0 }).collect()
+    }
+
+    fn placed(current: &[u32], nodes: &[Node<'_>], setting: usize) -> Vec<u32> {
+        place(&current.iter().copied().map(WorkerId).collect::<Vec<_>>(), nodes, setting).iter().map(|id| id.0).collect()
+    }
+
+    #[test]
+    fn copies_grow_in_odd_steps() {
+        assert_eq!(placed(&[2], &nodes(&[("", true); 2]), 3), [2]);
+        assert_eq!(placed(&[2], &nodes(&[("", true); 4]), 5), [2, 1, 3]);
+        assert_eq!(placed(&[2], &nodes(&[("", true), ("", true), ("", false)]), 3), [2]);
+    }
+
+    #[test]
+    fn a_node_that_is_down_keeps_its_copy_and_one_that_leaves_does_not() {
+        let all = nodes(&[("", true), ("", true), ("", false), ("", true)]);
+        assert_eq!(placed(&[1, 2, 3], &all, 3), [1, 2, 3]);
+        assert_eq!(placed(&[1, 2, 3], &[all[0], all[1], all[3]], 3), [1, 2, 4]);
+        assert_eq!(placed(&[1, 2, 4], &all[..3], 3), [1, 2, 4], "the replacement is down");
+        assert_eq!(placed(&[3, 1, 2], &all, 1), [1]);
+    }
+
+    proptest! {
+        #[test]
+        fn copies_are_distinct_spread_over_zones_and_stable(
+            zones in prop::collection::vec(prop::sample::select(vec!["a", "b", "c"]), 1..9),
+            current in prop::collection::btree_set(1..10u32, 1..6),
+            setting in 1..8usize,
+        ) {
+            let nodes = nodes(&zones.iter().map(|zone| (*zone, true)).collect::<Vec<_>>());
+            let first = placed(&Vec::from_iter(current), &nodes, setting);
+            prop_assert_eq!(BTreeSet::from_iter(&first).len(), copies(setting, nodes.len()));
+            let used: BTreeSet<_> = first.iter().map(|id| zones[*id as usize - 1]).collect();
+            prop_assert_eq!(used.len(), BTreeSet::from_iter(&zones).len().min(first.len()));
+            prop_assert_eq!(placed(&first, &nodes, setting), first);
+        }
+    }
+}

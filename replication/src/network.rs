@@ -1,0 +1,147 @@
+//! Messages to the other replicas of a group.
+
+use openraft::type_config::alias;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use common::error::Report;
+use common::ids::{GroupId, ReplicaId, WorkerId};
+use common::sqlstate::SqlState;
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::RPCOption;
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use openraft::{RaftNetworkFactory, RaftNetworkV2};
+use parking_lot::Mutex;
+use rpc::host_api::{ReplicaMessage, Transport};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::machine::{Data, Machine};
+use crate::progress::Progress;
+use crate::raft::{Peer, SnapshotMeta, Types, Vote, pack, unpack};
+use crate::snapshots;
+
+/// A message is given up after this long, and one second more for each so many bytes.
+const ANSWER_WAIT: Duration = Duration::from_secs(2);
+const BYTES_PER_SECOND_MIN: usize = 1 << 20;
+
+/// The body of a [`ReplicaMessage`]. Each has its own kind of answer.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Message {
+    Append(AppendEntriesRequest<Types>),
+    Vote(VoteRequest<Types>),
+    PreVote(VoteRequest<Types>),
+    Transfer(TransferLeaderRequest<Types>),
+    /// Chunks are numbered from 0 within a transfer.
+    Chunk {
+        transfer: u64,
+        number: u64,
+        bytes: Bytes,
+    },
+    Install {
+        transfer: u64,
+        vote: Vote,
+        meta: SnapshotMeta,
+    },
+    Progress(Progress),
+    /// Would the replica take the leadership?
+    MayLead,
+}
+
+/// The way to the other replicas of one group.
+#[derive(Debug)]
+pub(crate) struct Links {
+    pub(crate) group: GroupId,
+    pub(crate) transport: Arc<dyn Transport>,
+    /// Where the catalog says that workers are; for others the membership has the address.
+    pub(crate) addresses: Mutex<HashMap<WorkerId, String>>,
+}
+
+impl Links {
+    pub(crate) async fn send<T: DeserializeOwned>(&self, to: u64, peer: &Peer, message: &Message, wait: Duration) -> Result<T, Report> {
+        let host = self.transport.host(self.addresses.lock().get(&peer.worker).unwrap_or(&peer.address))?;
+        let body = pack(message);
+        let wait = wait + Duration::from_secs((body.len() / BYTES_PER_SECOND_MIN) as u64);
+        let answer = tokio::time::timeout(wait, host.deliver(ReplicaMessage { group: self.group, to: ReplicaId(to), body })).await;
+        unpack(&answer.map_err(|_| Report::new(SqlState::CONNECTION_FAILURE, format!("worker {} does not answer", peer.worker)))??)
+    }
+}
+
+/// Raft's way to the others.
+#[derive(Clone, Debug)]
+pub(crate) struct Network {
+    pub(crate) links: Arc<Links>,
+    pub(crate) machine: Arc<Machine>,
+}
+
+/// Its way to one of them.
+#[derive(Debug)]
+pub(crate) struct Link {
+    pub(crate) network: Network,
+    pub(crate) to: u64,
+    pub(crate) peer: Peer,
+}
+
+impl RaftNetworkFactory<Types> for Network {
+    type Network = Link;
+
+    async fn new_client(&mut self, to: u64, peer: &Peer) -> Link {
+        Link { network: self.clone(), to, peer: peer.clone() }
+    }
+}
+
+impl Link {
+    pub(crate) async fn send<T: DeserializeOwned>(&self, message: Message, wait: Duration) -> Result<T, Report> {
+        self.network.links.send(self.to, &self.peer, &message, wait).await
+    }
+
+    async fn call<T: DeserializeOwned>(&self, message: Message) -> Result<T, RPCError<Types>> {
+        self.send(message, ANSWER_WAIT).await.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
+    }
+}
+
+impl RaftNetworkV2<Types> for Link {
+    type SnapshotData = Data;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<Types>,
+        _: RPCOption,
+    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        self.call(Message::Append(request)).await
+    }
+
+    async fn vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        self.call(Message::Vote(request)).await
+    }
+
+    async fn pre_vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        self.call(Message::PreVote(request)).await
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<Types>,
+        _: RPCOption,
+    ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
+        self.call(Message::Transfer(request)).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        _: alias::SnapshotOf<Types, Data>,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        _: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        tokio::select! {
+            biased;
+            closed = cancel => Err(closed.into()),
+            sent = Box::pin(snapshots::send(self, vote)) => sent.map_err(|error| Unreachable::new(&error).into()),
+        }
+    }
+}

@@ -1,0 +1,300 @@
+//! One copy of a group: its Raft instance, its engine, and its answers to the other copies.
+
+pub(crate) mod members;
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use common::error::Report;
+use common::ids::{LogPosition, Timestamp, WorkerId};
+use common::simulation::{self, InjectedBug};
+use common::sqlstate::SqlState;
+use openraft::async_runtime::WatchReceiver;
+use openraft::{LogIdOptionExt, ServerState, Snapshot};
+use parking_lot::Mutex;
+use rpc::error::RpcError;
+use rpc::host_api::{Closed, Transport};
+use storage::Engine;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use self::members::Commits;
+use crate::leadership::Leadership;
+use crate::log_store::LogStore;
+use crate::machine::{Data, Handle, Machine};
+use crate::network::{Links, Message, Network};
+use crate::progress::{Announced, Progress};
+use crate::raft::{self, Metrics, Peer, SnapshotMeta, Types, VOTE_SILENCE, Vote, blocking, pack, unpack};
+use crate::snapshots::Incoming;
+use crate::store::{ReplicaKey, Store, Stored};
+
+pub(crate) type Raft = openraft::Raft<Types, Handle>;
+
+/// Between syncs of the engine, after each of which the log is trimmed.
+const TRIM: Duration = Duration::from_secs(1);
+/// A replica keeps entries of so many engine segments for a follower that lags, and that many times more while it sends a snapshot.
+const KEPT_SEGMENTS: u64 = 4;
+const SENDING_FACTOR: u64 = 16;
+/// A follower keeps entries for this many rounds of trimming: it may be elected, and another may lag a little.
+const FOLLOWER_ROUNDS: usize = 10;
+/// One in so many announcements carries the decisions.
+const DECISIONS_EVERY: u64 = 20;
+const ANNOUNCE_WAIT: Duration = Duration::from_millis(500);
+
+/// How to open a replica.
+#[derive(Debug)]
+pub struct Options {
+    pub stored: Stored,
+    /// Its engine, if that is open already.
+    pub engine: Option<Arc<Engine>>,
+    /// This process, as a group that it founds lists it.
+    pub peer: Peer,
+    /// For its memtables and caches.
+    pub memory_bytes: usize,
+}
+
+/// One copy of a group.
+pub struct Replica {
+    key: ReplicaKey,
+    raft: Raft,
+    machine: Arc<Machine>,
+    log: LogStore,
+    links: Arc<Links>,
+    opened: Instant,
+    /// It does not want to lead any more.
+    is_leaving: AtomicBool,
+    incoming: tokio::sync::Mutex<Option<Incoming>>,
+    announced: Mutex<Announced>,
+    announcements: AtomicU64,
+    commits: Mutex<Commits>,
+    stop: CancellationToken,
+}
+
+impl std::fmt::Debug for Replica {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Replica").field("key", &self.key).finish_non_exhaustive()
+    }
+}
+
+impl Replica {
+    /// Opens a replica that the store has. An engine that belongs to no group yet founds one, with this replica as its only member.
+    pub async fn open(store: &Arc<Store>, transport: Arc<dyn Transport>, options: Options) -> Result<Arc<Self>, Report> {
+        let Options { stored, engine, peer, memory_bytes } = options;
+        let (key, machine) = (stored.key, Machine::open(Arc::clone(store), stored, engine, memory_bytes).await?);
+        if stored.generation.is_some() && machine.applied().is_none() {
+            machine.seed(peer, 1, 0, Vec::new()).await?;
+        }
+        let mut log = store.log(key)?;
+        if let Some(applied) = machine.applied() {
+            log.continue_from(applied).await.map_err(failure)?;
+        }
+        let links = Arc::new(Links { group: key.group, transport, addresses: Mutex::default() });
+        let network = Network { links: Arc::clone(&links), machine: Arc::clone(&machine) };
+        let config = Arc::new(raft::config().validate().map_err(failure)?);
+        let raft = Box::pin(Raft::new(key.id.0, config, network, log.clone(), Handle(Arc::clone(&machine)))).await.map_err(failure)?;
+        let (is_leaving, incoming, announced, announcements, commits, stop) = Default::default();
+        let opened = Instant::now();
+        let replica =
+            Arc::new(Self { key, raft, machine, log, links, opened, is_leaving, incoming, announced, announcements, commits, stop });
+        let running = Arc::clone(&replica);
+        common::tasks::spawn("replica", async move {
+            if let Some(Err(error)) = running.stop.run_until_cancelled(running.tend()).await {
+                running.machine.store.journal().fail(Report::new(error.sqlstate, format!("replica {key} has failed: {error}")));
+            }
+        });
+        Ok(replica)
+    }
+
+    /// Its name.
+    pub fn key(&self) -> ReplicaKey {
+        self.key
+    }
+
+    /// What the store has of it.
+    pub fn stored(&self) -> Stored {
+        *self.machine.stored.lock()
+    }
+
+    /// Its engine: none before its first snapshot, and another after each one.
+    pub fn engine(&self) -> Option<Arc<Engine>> {
+        self.machine.engine.load_full()
+    }
+
+    /// Why it cannot write to its disk, if so.
+    pub fn problem(&self) -> Option<String> {
+        self.machine.problem.lock().clone().or_else(|| self.machine.store.journal().problem())
+    }
+
+    /// Says where workers are now.
+    pub fn set_addresses(&self, addresses: HashMap<WorkerId, String>) {
+        *self.links.addresses.lock() = addresses;
+    }
+
+    /// Waits until this replica leads and has applied all that was committed before. One term at a time.
+    pub async fn lead(&self) -> Arc<Leadership> {
+        let mut changes = self.raft.server_metrics();
+        loop {
+            let vote = Some(changes.borrow_watched().clone()).filter(|now| now.state == ServerState::Leader).map(|now| now.vote);
+            match vote {
+                Some(vote) => match Leadership::begin(self.raft.clone(), vote, self.stop.child_token()).await {
+                    Ok(leadership) => return leadership,
+                    Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
+                },
+                None if changes.changed().await.is_ok() => {}
+                None => std::future::pending().await,
+            }
+        }
+    }
+
+    /// Whether Raft has it as the leader, whether or not it serves.
+    pub fn is_leader(&self) -> bool {
+        self.raft.is_leader()
+    }
+
+    /// From now on it does not campaign, and declines a handover.
+    pub fn leave(&self) {
+        self.is_leaving.store(true, Ordering::SeqCst);
+        self.raft.runtime_config().elect(false);
+    }
+
+    /// Tells all members a closed timestamp that this replica has confirmed as their leader, and its horizons.
+    pub async fn announce(&self, closed: Timestamp) {
+        let Some((engine, applied)) = self.engine().zip(self.machine.applied()) else { return };
+        let with_decisions = self.announcements.fetch_add(1, Ordering::Relaxed).is_multiple_of(DECISIONS_EVERY);
+        let progress = Progress::of(&engine, applied.index, closed, with_decisions);
+        self.announced.lock().add(progress.clone(), applied.index, None);
+        let (message, members) = (Message::Progress(progress), self.metrics(|now| Arc::clone(&now.membership_config)));
+        let others = members.nodes().filter(|(id, _)| **id != self.key.id.0);
+        futures::future::join_all(others.map(|(id, peer)| self.links.send::<()>(*id, peer, &message, ANNOUNCE_WAIT))).await;
+    }
+
+    /// The snapshots that it can serve without a leader.
+    pub fn closed(&self) -> Option<Closed> {
+        let (engine, applied) = (self.engine()?, self.machine.applied()?);
+        let follower = Some(&*engine).filter(|_| !self.raft.is_leader());
+        let mut announced = self.announced.lock();
+        announced.advance(applied.index, follower);
+        announced.closed(&engine)
+    }
+
+    /// Answers a message of another replica.
+    pub async fn handle(self: &Arc<Self>, body: &[u8]) -> Result<Bytes, Report> {
+        Ok(match unpack(body)? {
+            Message::Append(request) => pack(&self.raft.append_entries(request).await.map_err(stopped)?),
+            // Before its restart it may have promised a leader to grant no vote.
+            Message::Vote(request) | Message::PreVote(request) if self.is_silent() && !request.leadership_transfer => {
+                return Err(RpcError::NotLeader(self.key.group).into());
+            }
+            Message::Vote(request) => pack(&self.raft.vote(request).await.map_err(stopped)?),
+            Message::PreVote(request) => pack(&self.raft.pre_vote(request).await.map_err(stopped)?),
+            Message::Transfer(request) => pack(&self.raft.handle_transfer_leader(request).await.map_err(stopped)?),
+            Message::Progress(progress) => {
+                if let Some((engine, applied)) = self.engine().zip(self.machine.applied()).filter(|_| !self.raft.is_leader()) {
+                    self.announced.lock().add(progress, applied.index, Some(&engine));
+                }
+                pack(&())
+            }
+            Message::MayLead => pack(&(!self.is_leaving.load(Ordering::SeqCst) && !self.is_silent() && self.problem().is_none())),
+            // In a task: the files must not change hands while work on them goes on for a caller that has gone.
+            message @ (Message::Chunk { .. } | Message::Install { .. }) => {
+                common::tasks::spawn("snapshot", Arc::clone(self).receive(message)).await.map_err(failure)??
+            }
+        })
+    }
+
+    async fn receive(self: Arc<Self>, message: Message) -> Result<Bytes, Report> {
+        let mut incoming = self.incoming.lock().await;
+        match message {
+            _ if self.stop.is_cancelled() => Err(RpcError::Stopping.into()),
+            Message::Chunk { transfer, number, bytes } => {
+                *incoming = Some(Incoming::add(incoming.take(), &self.machine, transfer, number, bytes).await?);
+                Ok(pack(&()))
+            }
+            Message::Install { transfer, vote, meta } => self.install(Incoming::finish(incoming.take(), transfer).await?, vote, meta).await,
+            _ => Err(Report::internal("no part of a snapshot")),
+        }
+    }
+
+    async fn install(&self, received: Stored, vote: Vote, meta: SnapshotMeta) -> Result<Bytes, Report> {
+        let snapshot = Snapshot { meta, snapshot: Data::Received(received.generation.unwrap_or_default()) };
+        let answer = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
+        if let Some(unused) = received.path(self.machine.store.root()).filter(|_| self.stored() != received) {
+            self.machine.store.discard(unused).await;
+        }
+        Ok(pack(&answer))
+    }
+
+    fn is_silent(&self) -> bool {
+        self.opened.elapsed() < VOTE_SILENCE && !simulation::has_bug(InjectedBug::VotesAfterRestart)
+    }
+
+    fn metrics<T>(&self, read: impl FnOnce(&Metrics) -> T) -> T {
+        read(&self.raft.metrics().borrow_watched())
+    }
+
+    /// Lets it campaign, and then trims its log every second. Returns why Raft has stopped.
+    async fn tend(&self) -> Result<(), Report> {
+        let is_alone = self.machine.membership().voter_ids().eq([self.key.id.0]) && self.log.last_id() == self.machine.applied();
+        if is_alone {
+            self.raft.trigger().elect(false).await.map_err(failure)?;
+        } else {
+            tokio::time::sleep(VOTE_SILENCE).await;
+        }
+        self.raft.runtime_config().elect(!self.is_leaving.load(Ordering::SeqCst));
+        let mut durable = VecDeque::new();
+        loop {
+            tokio::time::sleep(TRIM).await;
+            self.metrics(|now| now.running_state.clone()).map_err(failure)?;
+            durable.push_back(self.metrics(|now| now.snapshot.index()));
+            let long_ago = if durable.len() > FOLLOWER_ROUNDS { durable.pop_front().flatten() } else { None };
+            self.trim(long_ago).await?;
+        }
+    }
+
+    /// Purges the entries that the engine has durably and that no member needs, or that are too many to keep for one.
+    async fn trim(&self, long_ago: Option<u64>) -> Result<(), Report> {
+        let now = self.metrics(Metrics::clone);
+        let Some(engine) = self.engine() else { return Ok(()) };
+        let matched = now.replication.as_ref().map(|members| members.values().map(LogIdOptionExt::index).min().flatten());
+        let factor = if self.machine.is_sending.load(Ordering::Relaxed) { SENDING_FACTOR } else { 1 };
+        let kept = engine.segment_bytes() * KEPT_SEGMENTS * factor;
+        // A few old entries of an idle group must not keep the journal's segments either.
+        let oldest = LogPosition(self.machine.store.journal().engine().log_end().0.saturating_sub(4 * kept));
+        let up_to = matched.unwrap_or(long_ago).max(self.log.excess(usize::try_from(kept).unwrap_or(usize::MAX), oldest));
+        if let Some(up_to) = up_to.min(now.snapshot.index()).filter(|up_to| Some(*up_to) > now.purged.index()) {
+            self.raft.trigger().purge_log(up_to).await.map_err(failure)?;
+        }
+        if now.snapshot < now.last_applied {
+            self.raft.trigger().snapshot().await.map_err(failure)?;
+        }
+        Ok(())
+    }
+
+    /// Stops it. With `checkpoint` its engine is closed so that the next opening has nothing to recover.
+    pub async fn close(&self, checkpoint: bool) {
+        self.stop.cancel();
+        if let Err(error) = self.raft.shutdown().await {
+            tracing::warn!(replica = %self.key, %error, "Raft did not stop cleanly");
+        }
+        drop(self.incoming.lock().await.take());
+        let Some(engine) = self.engine() else { return };
+        let closed = blocking(move || {
+            engine.stop();
+            if checkpoint { engine.shut_down() } else { Ok(()) }
+        });
+        if let Err(error) = closed.await {
+            tracing::error!(replica = %self.key, %error, "the storage was not closed cleanly");
+        }
+    }
+}
+
+fn failure(error: impl std::fmt::Display) -> Report {
+    Report::new(SqlState::IO_ERROR, error.to_string())
+}
+
+fn stopped<E>(_: E) -> Report {
+    RpcError::Stopping.into()
+}

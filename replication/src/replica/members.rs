@@ -1,0 +1,153 @@
+//! What a leader does with the membership of its group: it shows it, changes it, and hands the leadership over.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use common::error::Report;
+use common::ids::ReplicaId;
+use openraft::async_runtime::WatchReceiver;
+use openraft::{ChangeMembers, Instant as _, LogIdOptionExt};
+use rpc::host_api::{self, MemberStatus, Members};
+use tokio::time::Instant;
+
+use super::{Replica, failure};
+use crate::network::Message;
+use crate::raft::{Membership, Metrics, Peer};
+
+/// A member that has not answered for this long is unreachable.
+const REACHABLE: Duration = Duration::from_millis(600);
+/// How long a member may take to say whether it would lead, and then to win its election.
+const HANDOVER_WAIT: Duration = Duration::from_millis(500);
+/// Samples of the commit index: at least this far apart, and this many at most.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+const SAMPLES_MAX: usize = 512;
+
+/// When the commit index had passed some indexes, oldest first. A member's lag is the age of the first of them that it lacks.
+#[derive(Debug, Default)]
+pub(super) struct Commits(VecDeque<(u64, Instant)>);
+
+impl Commits {
+    fn note(&mut self, index: u64) {
+        if self.0.back().is_none_or(|(last, at)| *last < index && at.elapsed() >= SAMPLE_INTERVAL) {
+            // The oldest half is thinned out, so that a long lag is still known roughly.
+            if self.0.len() >= SAMPLES_MAX {
+                let mut number = 0;
+                self.0.retain(|_| {
+                    number += 1;
+                    number % 2 == 1 || number > SAMPLES_MAX / 2
+                });
+            }
+            self.0.push_back((index, Instant::now()));
+        }
+    }
+
+    fn lag_ms(&self, matched: u64) -> u64 {
+        let lacking = self.0.get(self.0.partition_point(|(index, _)| *index <= matched));
+        lacking.map_or(0, |(_, at)| u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX))
+    }
+}
+
+fn replica(id: u64, peer: &Peer) -> host_api::Replica {
+    host_api::Replica { id: ReplicaId(id), worker: peer.worker }
+}
+
+pub(crate) fn members_of(membership: &Membership) -> Members {
+    let voters: BTreeSet<u64> = membership.voter_ids().collect();
+    let (voters, learners) = membership.nodes().map(|(id, peer)| replica(*id, peer)).partition(|replica| voters.contains(&replica.id.0));
+    Members { version: membership.log_id().map_or((0, 0), |id| (id.leader_id.term, id.index)), voters, learners }
+}
+
+impl Replica {
+    /// The membership, unless a change of it is not committed yet.
+    pub fn members(&self) -> Option<Members> {
+        self.metrics(|now| (now.membership_config == now.committed_membership_config).then(|| members_of(&now.membership_config)))
+    }
+
+    /// The addresses that its membership has.
+    pub fn peers(&self) -> Vec<Peer> {
+        self.metrics(|now| now.membership_config.nodes().map(|(_, peer)| peer.clone()).collect())
+    }
+
+    /// All members as their leader sees them; none at another replica.
+    pub fn member_statuses(&self) -> Vec<MemberStatus> {
+        let now = self.metrics(Metrics::clone);
+        let Some((matched, heard)) = now.replication.as_ref().zip(now.heartbeat.as_ref()) else { return Vec::new() };
+        let voters: BTreeSet<u64> = now.membership_config.voter_ids().collect();
+        let mut commits = self.commits.lock();
+        commits.note(now.local_committed.index().unwrap_or(0));
+        let status = |(id, peer): (&u64, &Peer)| {
+            let is_own = *id == self.key.id.0;
+            let heard = heard.get(id).copied().flatten().is_some_and(|at| at.into_inner().elapsed() < REACHABLE);
+            let lag_ms = matched.get(id).and_then(LogIdOptionExt::index).map(|matched| commits.lag_ms(matched));
+            let lag_ms = if is_own { Some(0) } else { lag_ms };
+            MemberStatus { replica: replica(*id, peer), is_voter: voters.contains(id), is_reachable: is_own || heard, lag_ms }
+        };
+        now.membership_config.nodes().map(status).collect()
+    }
+
+    /// Takes one step towards these voters: adds the missing ones as learners, makes them the voters once they have caught up, and removes all
+    /// others. It never removes itself, but must hand over first. Returns whether it has changed anything.
+    pub async fn step_towards(&self, wanted: &BTreeMap<ReplicaId, Peer>) -> Result<bool, Report> {
+        let Some(change) = self.next_change(wanted) else { return Ok(false) };
+        tracing::info!(replica = %self.key, %change, "the membership changes");
+        Box::pin(self.raft.change_membership(change, false)).await.map(|_| true).map_err(failure)
+    }
+
+    fn next_change(&self, wanted: &BTreeMap<ReplicaId, Peer>) -> Option<ChangeMembers<u64, Peer>> {
+        let (membership, statuses) = (self.metrics(|now| now.membership_config.membership().clone()), self.member_statuses());
+        let status = |id: u64| statuses.iter().find(|status| status.replica.id.0 == id);
+        let peers = || wanted.iter().filter(|(_, peer)| !peer.address.is_empty()).map(|(id, peer)| (id.0, peer.clone()));
+        let missing: BTreeMap<u64, Peer> = peers().filter(|(id, _)| membership.get_node(id).is_none()).collect();
+        if !missing.is_empty() {
+            return Some(ChangeMembers::AddNodes(missing));
+        }
+        let moved: BTreeMap<u64, Peer> = peers().filter(|(id, peer)| membership.get_node(id) != Some(peer)).collect();
+        if !moved.is_empty() {
+            return Some(ChangeMembers::SetNodes(moved));
+        }
+        let voters: BTreeSet<u64> = wanted.keys().map(|id| id.0).chain([self.key.id.0]).collect();
+        let is_ready = |id: &&u64| status(**id).is_some_and(MemberStatus::is_caught_up);
+        let is_settled = |id: &u64| is_ready(&id) || status(*id).is_some_and(|status| status.is_voter);
+        if *membership.get_joint_config() != [voters.clone()]
+            && voters.iter().all(is_settled)
+            && 2 * voters.iter().filter(is_ready).count() > voters.len()
+        {
+            return Some(ChangeMembers::ReplaceAllVoters(voters));
+        }
+        let unwanted: BTreeSet<u64> = membership.learner_ids().filter(|id| !voters.contains(id)).collect();
+        (!unwanted.is_empty()).then_some(ChangeMembers::RemoveNodes(unwanted))
+    }
+
+    /// The first of these replicas that is a voter, has caught up, and says that it would lead.
+    pub async fn successor(&self, candidates: impl IntoIterator<Item = ReplicaId>) -> Option<ReplicaId> {
+        let (statuses, membership) = (self.member_statuses(), self.metrics(|now| now.membership_config.membership().clone()));
+        let is_fit = |id: &ReplicaId| statuses.iter().any(|status| status.replica.id == *id && status.is_voter && status.is_caught_up());
+        for id in candidates.into_iter().filter(|id| *id != self.key.id).filter(is_fit).collect::<Vec<_>>() {
+            if let Some(peer) = membership.get_node(&id.0)
+                && self.links.send(id.0, peer, &Message::MayLead, HANDOVER_WAIT).await.unwrap_or(false)
+            {
+                return Some(id);
+            }
+        }
+        None
+    }
+
+    /// Makes another replica the leader. This one's [`crate::Leadership`] has ended: the others vote at once, whatever they have promised.
+    pub async fn hand_over(&self, to: ReplicaId) {
+        let mut changes = self.raft.server_metrics();
+        if self.raft.trigger().transfer_leader(to.0).await.is_err() {
+            return;
+        }
+        let elected = async {
+            while changes.borrow_watched().current_leader.is_none_or(|leader| leader == self.key.id.0) {
+                changes.changed().await.ok()?;
+            }
+            Some(())
+        };
+        if tokio::time::timeout(HANDOVER_WAIT, elected).await.is_err() && self.raft.is_leader() {
+            // Raft takes no more entries in this term.
+            tracing::warn!(replica = %self.key, %to, "the leadership was not taken over");
+            _ = self.raft.trigger().elect(false).await;
+        }
+    }
+}

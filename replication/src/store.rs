@@ -1,0 +1,183 @@
+//! The replicas of a process on disk.
+//!
+//! | path in the data directory | what |
+//! | --- | --- |
+//! | `journal` | the shared log; its key `replica/GROUP-ID` says which replicas there are ([`Stored`]) |
+//! | `worker` | the engine of the group that this worker has founded, until a snapshot replaces it |
+//! | `replicas/GROUP-ID-GENERATION` | the engine of any other replica; each snapshot that is installed begins the next generation |
+//!
+//! A directory under `replicas` that the journal does not name is left over from a crash, and is removed at the start.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use common::error::Report;
+use common::ids::{GroupId, LogPosition, ReplicaId};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use storage::disk::Disk;
+use storage::{Engine, EngineOptions, StorageError};
+
+use crate::journal::{Journal, put};
+use crate::log_store::{self, Entries, LogStore};
+use crate::raft::blocking;
+
+/// The directories in a data directory.
+pub const JOURNAL: &str = "journal";
+pub const FOUNDED: &str = "worker";
+pub const REPLICAS: &str = "replicas";
+/// The journal's segments are a quarter of an engine's, and it has little metadata to cache.
+const JOURNAL_SEGMENT_PART: u64 = 4;
+const SMALL_MEMORY_BYTES: usize = 16 << 20;
+
+/// Names a replica.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct ReplicaKey {
+    pub group: GroupId,
+    pub id: ReplicaId,
+}
+
+impl fmt::Display for ReplicaKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.group, self.id)
+    }
+}
+
+/// What the journal has of a replica beside its log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Stored {
+    pub key: ReplicaKey,
+    pub shards: u32,
+    /// Of its engine: 0 is the founded group's own directory. `None` until its first snapshot.
+    pub generation: Option<u64>,
+}
+
+impl Stored {
+    /// The directory of its engine in a data directory.
+    pub fn path(&self, root: &Path) -> Option<PathBuf> {
+        self.generation.map(|generation| match generation {
+            0 => root.join(FOUNDED),
+            _ => root.join(REPLICAS).join(format!("{}-{generation}", self.key)),
+        })
+    }
+}
+
+/// The replicas of a process.
+#[derive(Debug)]
+pub struct Store {
+    /// What engines are opened with; `dir` is the data directory.
+    template: EngineOptions,
+    journal: Arc<Journal>,
+    /// What the journal had at the start, until each replica takes its part.
+    replayed: Mutex<BTreeMap<ReplicaKey, LogStore>>,
+    /// Held while a snapshot is sent, so that they go one at a time.
+    pub(crate) sending: tokio::sync::Mutex<()>,
+}
+
+impl Store {
+    /// Opens or creates the journal in the data directory `template.dir`.
+    pub async fn open(template: EngineOptions) -> Result<Arc<Self>, Report> {
+        let segment_bytes = template.segment_bytes / JOURNAL_SEGMENT_PART;
+        let options = EngineOptions { dir: template.dir.join(JOURNAL), shards: 1, segment_bytes, ..template.clone() };
+        let journal = Journal::open(options.within(SMALL_MEMORY_BYTES)).await?;
+        let mut entries = log_store::replay(&journal).await?;
+        let store = Self { template, journal, replayed: Mutex::default(), sending: tokio::sync::Mutex::default() };
+        let stored = store.replicas()?;
+        for Stored { key, .. } in &stored {
+            let log = LogStore::new(Arc::clone(&store.journal), *key, entries.remove(key).unwrap_or_default())?;
+            store.replayed.lock().insert(*key, log);
+        }
+        let (root, disk) = (store.root(), store.disk());
+        let known: Vec<PathBuf> = stored.iter().filter_map(|stored| stored.path(root)).collect();
+        for name in disk.list(&root.join(REPLICAS)).unwrap_or_default() {
+            let path = root.join(REPLICAS).join(name);
+            if !known.contains(&path) {
+                store.discard(path).await;
+            }
+        }
+        Ok(Arc::new(store))
+    }
+
+    /// The shared log.
+    pub fn journal(&self) -> &Arc<Journal> {
+        &self.journal
+    }
+
+    /// The data directory.
+    pub fn root(&self) -> &Path {
+        &self.template.dir
+    }
+
+    /// Where the files are.
+    pub fn disk(&self) -> &Arc<dyn Disk> {
+        &self.template.disk
+    }
+
+    /// The replicas that there are.
+    pub fn replicas(&self) -> Result<Vec<Stored>, Report> {
+        self.journal.values("replica/")
+    }
+
+    /// Adds a replica, or changes its generation.
+    pub async fn put(&self, stored: Stored) -> Result<(), Report> {
+        self.journal.set(&format!("replica/{}", stored.key), &stored).await
+    }
+
+    /// Removes a replica that is closed, with its log and its engine.
+    pub async fn remove(&self, stored: Stored) -> Result<(), Report> {
+        let mut frame = LogStore::removal(stored.key);
+        frame.push(put(&format!("replica/{}", stored.key), None));
+        self.journal.write(frame).await?;
+        self.replayed.lock().remove(&stored.key);
+        self.journal.hold(&stored.key.to_string(), None);
+        if let Some(path) = stored.path(self.root()) {
+            self.discard(path).await;
+        }
+        Ok(())
+    }
+
+    /// Opens the engine in a directory, with a memory budget. The catalog's needs little.
+    pub async fn open_engine(&self, group: GroupId, dir: PathBuf, shards: u32, memory_bytes: usize) -> Result<Arc<Engine>, Report> {
+        let memory_bytes = if group == GroupId::CATALOG { SMALL_MEMORY_BYTES } else { memory_bytes };
+        let options = EngineOptions { dir, shards, ..self.template.clone() }.within(memory_bytes);
+        let engine = blocking(move || Engine::open(options)).await?;
+        if group == GroupId::CATALOG {
+            engine.hold_log(LogPosition(u64::MAX));
+        }
+        Ok(engine)
+    }
+
+    /// Whether a directory has any file.
+    pub fn exists(&self, path: &Path) -> bool {
+        self.disk().list(path).is_ok_and(|names| !names.is_empty())
+    }
+
+    /// Removes a directory that nothing needs.
+    pub async fn discard(&self, path: PathBuf) {
+        let disk = Arc::clone(self.disk());
+        let remove = move || disk.remove_dir(&path).map_err(|source| StorageError::Io { action: "remove", path, source });
+        if let Err(error) = blocking(remove).await {
+            tracing::warn!(%error, "a directory that is not needed could not be removed");
+        }
+    }
+
+    /// Lets go of the part of the journal that no replica needs. Called about every second.
+    pub async fn trim(&self) -> Result<(), Report> {
+        self.journal.release().await
+    }
+
+    /// Closes the journal so that the next opening has nothing to recover.
+    pub async fn shut_down(&self) -> Result<(), Report> {
+        self.journal.write(Vec::new()).await?;
+        let engine = Arc::clone(self.journal.engine());
+        blocking(move || engine.shut_down()).await
+    }
+
+    /// A replica's log. Each is asked for once.
+    pub(crate) fn log(&self, key: ReplicaKey) -> Result<LogStore, Report> {
+        let replayed = self.replayed.lock().remove(&key);
+        replayed.map_or_else(|| LogStore::new(Arc::clone(&self.journal), key, Entries::default()), Ok)
+    }
+}

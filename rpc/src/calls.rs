@@ -1,0 +1,160 @@
+//! The methods of [`WorkerApi`] and [`CatalogApi`] that have one answer, as values that can be routed, repeated and serialised.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
+use serde::{Deserialize, Serialize};
+
+use crate::catalog_api::{CatalogApi, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall, UpdateStream};
+use crate::error::RpcError;
+use crate::host_api::Members;
+use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
+use crate::worker_api::{
+    Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
+    LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, StorageTask,
+    UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+};
+
+/// Carries out calls that are given as values.
+#[async_trait]
+pub trait Caller<C, R>: Send + Sync {
+    /// Carries one out.
+    async fn call(&self, call: C) -> Answer<R>;
+}
+
+/// An implementation of [`WorkerApi`] or [`CatalogApi`] that hands each call to a [`Caller`].
+#[derive(Debug)]
+pub struct ByValue<T>(pub T);
+
+/// Defines an enum of calls and one of replies for the methods of a trait, and the way from each form to the other.
+macro_rules! calls {
+    (
+        $api:ident, $call:ident, $reply:ident, $streams:path;
+        $($variant:ident $method:ident($($argument:ident: $type:ty),*) -> $answer:ty;)*
+        => $($other:item)*
+    ) => {
+        #[doc = concat!("A call of [`", stringify!($api), "`].")]
+        #[derive(Clone, Debug, Serialize, Deserialize)]
+        pub enum $call {
+            $($variant { $($argument: $type),* },)*
+        }
+
+        #[doc = concat!("The answer to a [`", stringify!($call), "`].")]
+        #[derive(Clone, Debug, Serialize, Deserialize)]
+        pub enum $reply {
+            $($variant($answer),)*
+        }
+
+        impl $call {
+            /// Calls the method.
+            pub async fn run(self, api: &dyn $api) -> Answer<$reply> {
+                match self {
+                    $(Self::$variant { $($argument),* } => api.$method($($argument),*).await.map($reply::$variant),)*
+                }
+            }
+        }
+
+        #[async_trait]
+        impl<T: Caller<$call, $reply> + $streams> $api for ByValue<T> {
+            $(async fn $method(&self, $($argument: $type),*) -> Answer<$answer> {
+                match self.0.call($call::$variant { $($argument),* }).await? {
+                    $reply::$variant(answer) => Ok(answer),
+                    _ => Err(RpcError::Decode(concat!("not an answer to ", stringify!($method)).to_owned()).into()),
+                }
+            })*
+
+            $($other)*
+        }
+    };
+}
+
+/// The method of [`WorkerApi`] that answers with a stream.
+#[async_trait]
+pub trait Fragments {
+    /// See [`WorkerApi::fragment`].
+    async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream>;
+}
+
+/// The method of [`CatalogApi`] that answers with a stream.
+#[async_trait]
+pub trait Watches {
+    /// See [`CatalogApi::watch`].
+    async fn watch(&self) -> Answer<UpdateStream>;
+}
+
+calls! {
+    WorkerApi, WorkerCall, WorkerReply, Fragments;
+    Get get(request: GetRequest) -> Vec<Option<FoundRow>>;
+    Range range(request: RangeRequest) -> RangeResponse;
+    Lock lock(request: LockRequest) -> Vec<LockedRow>;
+    LockTable lock_table(request: LockTableRequest) -> ();
+    AdvisoryLock advisory_lock(key: AdvisoryKey, mode: LockMode, wait: LockWait) -> bool;
+    AdvisoryUnlock advisory_unlock(session: i32, key: AdvisoryKey, keep: Option<LockMode>) -> ();
+    KeepSessions keep_sessions(sessions: Vec<i32>) -> ();
+    EndSession end_session(session: i32) -> ();
+    LockWaits lock_waits() -> Vec<LockWaiter>;
+    HeldLocks held_locks() -> Vec<HeldLock>;
+    EndWait end_wait(ticket: WaitTicket, why: EndOfWait) -> ();
+    CancelWaits cancel_waits(session: i32) -> ();
+    Write write(request: WriteRequest) -> WriteResponse;
+    Undo undo(request: UndoRequest) -> Timestamp;
+    Commit commit(request: CommitRequest) -> CommitResponse;
+    Prepare prepare(request: PrepareRequest) -> PrepareResponse;
+    Decide decide(transaction: TransactionId, outcome: Outcome) -> ();
+    VoteOf vote_of(transaction: TransactionId) -> Vote;
+    KeepAlive keep_alive(transactions: Vec<TransactionId>) -> ();
+    IndexFeed index_feed(request: IndexFeedRequest) -> Timestamp;
+    IndexFresh index_fresh(version: CatalogVersion, index: Oid, storage: RelationId, at: Timestamp, wait_ms: u32) -> bool;
+    IndexLag index_lag() -> Vec<IndexLag>;
+    BuildIndex build_index(catalog_version: CatalogVersion, index: Oid) -> Result<u64, WriteOutcome>;
+    Sizes sizes(partitions: Vec<(RelationId, PartitionId)>) -> Vec<PartitionSize>;
+    Maintain maintain(task: StorageTask) -> ();
+    =>
+    async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream> {
+        self.0.fragment(request).await
+    }
+}
+
+calls! {
+    CatalogApi, CatalogCall, CatalogReply, Watches;
+    Propose propose(base: CatalogVersion, changes: Bytes) -> CatalogVersion;
+    Timestamps timestamps(count: u32) -> Timestamp;
+    AllocateIds allocate_ids(count: u32) -> u64;
+    AllocateSessionNumbers allocate_session_numbers(count: u32) -> u64;
+    Sequence sequence(sequence: Oid, call: SequenceCall) -> SequenceAnswer;
+    Register register(request: RegisterRequest) -> Registration;
+    Heartbeat heartbeat(heartbeat: Heartbeat) -> ();
+    ReportMembers report_members(group: GroupId, epoch: u64, members: Members) -> ();
+    RemoveWorker remove_worker(worker: WorkerId) -> CatalogVersion;
+    CoordinatorAlive coordinator_alive(name: String, address: String) -> ();
+    VotesDecided votes_decided(group: GroupId, up_to: Timestamp) -> Vec<(GroupId, Timestamp)>;
+    OldestSnapshot oldest_snapshot(node: String, oldest: Timestamp) -> Timestamp;
+    =>
+    async fn watch(&self) -> Answer<UpdateStream> {
+        self.0.watch().await
+    }
+}
+
+impl WorkerCall {
+    /// The snapshot of a read that a follower may answer.
+    pub fn follower_snapshot(&self) -> Option<Timestamp> {
+        match self {
+            Self::Get { request } => request.context.follower_snapshot(),
+            Self::Range { request } => request.context.follower_snapshot(),
+            _ => None,
+        }
+    }
+
+    /// For a call that takes row or table locks: its transaction, unless it is a statement without one.
+    pub fn locker(&self) -> Option<Option<TransactionId>> {
+        match self {
+            Self::Lock { request } => Some(Some(request.transaction)),
+            Self::LockTable { request } => Some(Some(request.transaction)),
+            Self::Write { request } => Some(Some(request.transaction)),
+            Self::Undo { request } => Some(Some(request.transaction)),
+            Self::Prepare { request } => Some(Some(request.transaction)),
+            Self::Commit { request } => Some(request.transaction),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! A *host*: a process that holds replicas of groups, of the catalog, or of both.
+//!
+//! A call for a group is carried out only by the host that leads the group and holds its lease. Any other host answers
+//! [`NOT_LEADER`](crate::error::NOT_LEADER), and [`crate::route`] then looks for the leader. Leaders are not recorded in the catalog, so a group's
+//! election never waits for the catalog's.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use common::ids::{GroupId, ReplicaId, Timestamp, WorkerId};
+use serde::{Deserialize, Serialize};
+
+use crate::calls::{CatalogCall, CatalogReply, WorkerCall, WorkerReply};
+use crate::catalog_api::UpdateStream;
+use crate::identity::CatalogPosition;
+use crate::worker_api::{Answer, BatchStream, FragmentRequest};
+
+/// How long a replica waits to become the leader before it answers [`HostApi::await_leader`].
+pub const LEADER_POLL: Duration = Duration::from_millis(200);
+
+/// A copy of a group, and the worker that holds it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Replica {
+    pub id: ReplicaId,
+    pub worker: WorkerId,
+}
+
+/// The committed membership of a group.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Members {
+    /// The term and the index of the Raft entry that made it.
+    pub version: (u64, u64),
+    pub voters: Vec<Replica>,
+    /// They receive the log, and count for no majority.
+    pub learners: Vec<Replica>,
+}
+
+/// Whom a call for a group is meant for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Addressee {
+    pub worker: WorkerId,
+    pub group: GroupId,
+}
+
+/// What each call for the catalog carries.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct CatalogContext {
+    /// The newest state that the caller has seen, so that a catalog that has gone back in time serves nobody.
+    pub seen: Option<CatalogPosition>,
+    /// Random, and the same in each attempt: a proposal that is repeated takes effect once. 0 for other calls.
+    pub proposal: u64,
+}
+
+/// The answer to [`HostApi::await_leader`].
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct LeaderReply {
+    pub is_leader: bool,
+    /// For the catalog: the addresses of its replicas, as far as the host knows them.
+    pub catalog_addresses: Vec<String>,
+}
+
+/// A message between two replicas of a group. `replication` owns the form of its body.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReplicaMessage {
+    pub group: GroupId,
+    pub to: ReplicaId,
+    pub body: Bytes,
+}
+
+/// What a host says of one of its replicas.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ReplicaStatus {
+    pub group: GroupId,
+    pub replica: ReplicaId,
+    /// It leads, and serves calls.
+    pub is_leader: bool,
+    /// It has the group's data: a new replica has none until its first snapshot is installed.
+    pub has_data: bool,
+    pub closed: Option<Closed>,
+    /// From a leader: all members, itself included.
+    pub members: Vec<MemberStatus>,
+    /// Why it cannot write to its disk, if so.
+    pub problem: Option<String>,
+}
+
+/// The snapshots that a replica can serve without its leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Closed {
+    /// Older versions may be gone.
+    pub oldest: Timestamp,
+    /// The replica has every commit at or below it.
+    pub newest: Timestamp,
+    /// Since the replica learnt of `newest`.
+    pub age_ms: u64,
+}
+
+/// A member as its leader sees it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct MemberStatus {
+    pub replica: Replica,
+    pub is_voter: bool,
+    /// It has answered lately.
+    pub is_reachable: bool,
+    /// For how long it has lacked a committed entry; `None` while it has no data.
+    pub lag_ms: Option<u64>,
+}
+
+impl MemberStatus {
+    /// A member that lags by less counts as caught up.
+    const CAUGHT_UP_MS: u64 = 1_000;
+
+    /// Whether it could vote, or lead, without delaying commits.
+    pub fn is_caught_up(&self) -> bool {
+        self.is_reachable && self.lag_ms.is_some_and(|lag| lag < Self::CAUGHT_UP_MS)
+    }
+}
+
+/// What a host does. Two implementations: the host itself, and the client over the network.
+#[async_trait]
+pub trait HostApi: Send + Sync + Debug {
+    /// Carries out a call as a group's leader, or a read that allows it as a follower.
+    async fn call(&self, to: Addressee, call: WorkerCall) -> Answer<WorkerReply>;
+
+    /// Likewise for a fragment.
+    async fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answer<BatchStream>;
+
+    /// Carries out a call as the catalog's leader.
+    async fn call_catalog(&self, context: CatalogContext, call: CatalogCall) -> Answer<CatalogReply>;
+
+    /// Watches the catalog for as long as the host leads it.
+    async fn watch_catalog(&self, context: CatalogContext) -> Answer<UpdateStream>;
+
+    /// Answers as soon as the host leads the group. A replica that does not answers after [`LEADER_POLL`], a host without one at once.
+    async fn await_leader(&self, group: GroupId) -> Answer<LeaderReply>;
+
+    /// The state of the replicas of that worker.
+    async fn replicas(&self, worker: WorkerId) -> Answer<Vec<ReplicaStatus>>;
+
+    /// Delivers a message to a replica, and returns its answer.
+    async fn deliver(&self, message: ReplicaMessage) -> Answer<Bytes>;
+}
+
+/// Reaches hosts. Two implementations: gRPC, and the simulated network.
+pub trait Transport: Send + Sync + Debug {
+    /// The host that listens at an address; nothing is sent yet.
+    fn host(&self, address: &str) -> Answer<Arc<dyn HostApi>>;
+
+    /// Whether the host at that address is this process.
+    fn is_local(&self, address: &str) -> bool;
+}

@@ -1,0 +1,84 @@
+//! Snapshots: a consistent copy of a running engine as a stream of chunks ([`export`]), and a new directory from such a stream ([`import`]).
+//!
+//! A snapshot is the state of a checkpoint: every version that the bases have, write intents included, the transaction table, and the part of the
+//! log that is held for index feeds. The new directory has an identity of its own, and its log goes on at the same position.
+//!
+//! | bytes of a chunk | what |
+//! |---|---|
+//! | 1 | its [`Kind`] |
+//! | number | the shard; 0 for `Begin`, `Log` and `End` |
+//! | rest | pairs of byte strings, each with its length before it |
+//! | 4 | CRC-32 of all bytes before, little-endian |
+
+mod export;
+mod import;
+
+use bytes::Bytes;
+use common::ids::ShardId;
+pub use export::Export;
+pub use import::Import;
+
+use crate::codec::{Reader, put_bytes, put_u64};
+
+/// A chunk ends once it has this size.
+const CHUNK_BYTES: usize = 2 << 20;
+
+/// What the pairs of a chunk are. Chunks come in this order, those of one shard together.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Kind {
+    /// The log's first position (8 bytes, big-endian), and the file `CHECKPOINT`.
+    Begin = 1,
+    /// Nothing, and the body of a frame.
+    Log,
+    /// The name of a number of a base's state, and its value (8 bytes, big-endian). It creates the base.
+    State,
+    Metadata,
+    Versions,
+    /// A stale key, and nothing.
+    Stale,
+    /// No pairs.
+    End,
+}
+
+/// A chunk that is being written.
+struct Chunk(Vec<u8>);
+
+impl Chunk {
+    fn new(kind: Kind, shard: ShardId) -> Self {
+        let mut bytes = vec![kind as u8];
+        put_u64(&mut bytes, u64::from(shard.0));
+        Self(bytes)
+    }
+
+    fn push(&mut self, key: &[u8], value: &[u8]) {
+        put_bytes(&mut self.0, key);
+        put_bytes(&mut self.0, value);
+    }
+
+    fn is_full(&self) -> bool {
+        self.0.len() >= CHUNK_BYTES
+    }
+
+    fn finish(mut self) -> Bytes {
+        let crc = crc32fast::hash(&self.0);
+        self.0.extend_from_slice(&crc.to_le_bytes());
+        self.0.into()
+    }
+}
+
+type Pairs = Vec<(Bytes, Bytes)>;
+
+/// `None` for bytes that are no chunk.
+fn decode(chunk: &Bytes) -> Option<(Kind, ShardId, Pairs)> {
+    let (body, _) = chunk.split_last_chunk().filter(|(body, crc)| crc32fast::hash(body) == u32::from_le_bytes(**crc))?;
+    let body = chunk.slice(..body.len());
+    let mut reader = Reader::new(&body);
+    let number = reader.byte()?;
+    let kinds = [Kind::Begin, Kind::Log, Kind::State, Kind::Metadata, Kind::Versions, Kind::Stale, Kind::End];
+    let kind = kinds.into_iter().find(|kind| *kind as u8 == number)?;
+    let (shard, mut pairs) = (ShardId(reader.u32()?), Vec::new());
+    while !reader.at_end() {
+        pairs.push((reader.bytes()?, reader.bytes()?));
+    }
+    Some((kind, shard, pairs))
+}

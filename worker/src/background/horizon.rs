@@ -1,0 +1,47 @@
+//! The exchanges with the catalog that say what may be forgotten: the oldest snapshot, and the decisions that every group has.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::error::Report;
+use common::ids::Timestamp;
+use tokio_util::sync::CancellationToken;
+
+use crate::core::Core;
+
+/// Between exchanges of the oldest snapshot.
+const SNAPSHOTS: Duration = Duration::from_secs(5);
+
+impl Core {
+    /// Learns the oldest snapshot of the cluster. What this worker itself still reads is its own oldest.
+    pub(crate) async fn learn_horizon(&self) -> Result<(), Report> {
+        let pinned = || self.feeds.oldest_pinned().unwrap_or(Timestamp::MAX);
+        let oldest = self.catalog.oldest_snapshot(format!("group-{}", self.id), pinned()).await?;
+        self.engine.set_oldest_snapshot(oldest.min(pinned()));
+        Ok(())
+    }
+}
+
+/// Tells how far the votes of this worker have their decisions, and learns the same of the others: what was committed below that may be forgotten.
+async fn exchange_decisions(core: &Arc<Core>) -> Result<(), Report> {
+    let up_to = core.decided_up_to().await?;
+    let all = core.catalog.votes_decided(core.id, up_to).await?;
+    core.engine.set_decided_up_to(all.into_iter().collect());
+    Ok(())
+}
+
+/// Learns what may be forgotten, until `stop`.
+pub(crate) async fn exchange_snapshots(core: Arc<Core>, stop: CancellationToken) {
+    while stop.run_until_cancelled(tokio::time::sleep(SNAPSHOTS)).await.is_some() {
+        match stop.run_until_cancelled(core.learn_horizon()).await {
+            Some(Ok(())) => {}
+            Some(Err(error)) => tracing::debug!(%error, "the oldest snapshot is not known"),
+            None => return,
+        }
+        match stop.run_until_cancelled(exchange_decisions(&core)).await {
+            Some(Ok(())) => {}
+            Some(Err(error)) => tracing::debug!(%error, "which decisions are still needed is not known"),
+            None => return,
+        }
+    }
+}
