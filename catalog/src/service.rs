@@ -467,7 +467,7 @@ mod tests {
         let service = CatalogService::open(directory.path(), Arc::clone(&clock) as Arc<dyn Clock>).unwrap();
         let shadow = |node: &str, relation| {
             let (id, epoch, shard) = (PartitionId(relation), Epoch(1), ShardId(0));
-            let partition = Partition { id, lower: Bytes::new(), epoch, worker: WorkerId(1), shard };
+            let partition = Partition { id, lower: Bytes::new(), epoch, group: GroupId(1), shard };
             let map = PartitionMap {
                 relation: RelationId(u32::try_from(relation).unwrap()),
                 partitions: vec![partition],
@@ -476,7 +476,7 @@ mod tests {
             Step::Shadow(PendingChanges { node: node.to_owned(), maps: vec![map], ..PendingChanges::default() })
         };
         let take = |id, step| service.change(|_| Ok(vec![Change::OfTransaction(TransactionId(id), step)]));
-        let prepared = Prepared { participants: vec![WorkerId(1)], changes: Vec::new() };
+        let prepared = Prepared { participants: vec![GroupId(1)], changes: Vec::new() };
         service.heard_of_coordinator("there".to_owned(), "host:1".to_owned()).unwrap();
         take(1, shadow("there", 70)).unwrap();
         take(2, shadow("gone", 71)).unwrap();

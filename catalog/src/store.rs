@@ -67,11 +67,9 @@ pub(crate) trait Backend: Send + Sync + std::fmt::Debug {
     fn mark(&self, counter: Counter) -> u64;
 
     fn set_mark(&self, counter: Counter, mark: u64) -> Result<(), CatalogError>;
-}
 
-impl dyn Backend {
     /// Makes the step from one state to the next durable: writes what differs, and the id of the proposal, unless it is 0.
-    pub(crate) fn save(&self, from: &CatalogState, to: &CatalogState, proposal: u64) -> Result<(), CatalogError> {
+    fn save(&self, from: &CatalogState, to: &CatalogState, proposal: u64) -> Result<(), CatalogError> {
         let delta = to.delta_from(from);
         let head = Head::of(&delta);
         // A coordinator that shares the catalog's process ends with it.
@@ -83,11 +81,11 @@ impl dyn Backend {
         self.write(Some(head), objects.chain(stands).chain(proposal).collect())
     }
 
-    pub(crate) fn set_stand(&self, sequence: Oid, stand: Stand) -> Result<(), CatalogError> {
+    fn set_stand(&self, sequence: Oid, stand: Stand) -> Result<(), CatalogError> {
         self.write(None, vec![entry("stand", sequence, &stand)])
     }
 
-    pub(crate) fn set_nodes(&self, nodes: &[(WorkerId, NodeRecord)]) -> Result<(), CatalogError> {
+    fn set_nodes(&self, nodes: &[(WorkerId, NodeRecord)]) -> Result<(), CatalogError> {
         self.write(None, nodes.iter().map(|(id, record)| entry("node", id, record)).collect())
     }
 }

@@ -15,7 +15,7 @@ use catalog::state::changes::{Change, RoleChange};
 use catalog::state::pending::Step;
 use catalog::state::{CatalogState, PUBLIC_SCHEMA};
 use catalog::transaction_state::TransactionState;
-use common::ids::{CatalogVersion, Epoch, Oid, PartitionId, RelationId, ShardId, Timestamp, TransactionId, WorkerId};
+use common::ids::{CatalogVersion, Epoch, GroupId, Oid, PartitionId, RelationId, ShardId, Timestamp, TransactionId};
 use common::user_types::Lookup;
 use proptest::prelude::*;
 use serde::Serialize;
@@ -39,13 +39,8 @@ fn index(id: u32, table: &Table) -> Index {
 }
 
 fn map(storage: u32) -> Change {
-    let partition = Partition {
-        id: PartitionId(storage.into()),
-        lower: Bytes::new(),
-        epoch: Epoch(1),
-        worker: WorkerId(storage % 3),
-        shard: ShardId(0),
-    };
+    let partition =
+        Partition { id: PartitionId(storage.into()), lower: Bytes::new(), epoch: Epoch(1), group: GroupId(storage % 3), shard: ShardId(0) };
     Change::PutPartitionMap(PartitionMap { relation: RelationId(storage), partitions: vec![partition], raised_at: Timestamp::MIN })
 }
 
@@ -106,8 +101,8 @@ fn describe(state: &CatalogState) -> String {
     for map in state.partition_maps() {
         writeln!(out, "{map:?} {:?}", state.bounds(map.relation)).unwrap();
     }
-    for worker in (0..3).map(WorkerId) {
-        assert_eq!(state.partitions_on(worker), state.partition_maps().filter(|map| map.partitions[0].worker == worker).count());
+    for group in (0..3).map(GroupId) {
+        assert_eq!(state.partitions_on(group), state.partition_maps().filter(|map| map.partitions[0].group == group).count());
     }
     writeln!(out, "{:?} {}", state.indexes().collect::<Vec<_>>(), state.user_types().of_relations().count()).unwrap();
     out

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use catalog::objects::Group;
 use catalog::state::CatalogState;
-use common::ids::{GroupId, ReplicaId};
+use common::ids::{GroupId, ReplicaId, WorkerId};
 use futures::future::BoxFuture;
 use replication::{Peer, Replica};
 use rpc::host_api::MemberStatus;
@@ -53,7 +53,9 @@ pub(crate) async fn steer(replica: &Replica, view: &View, leaving: &Cancellation
 
 async fn follow_catalog(replica: &Replica, view: &View, drain: Drain<'_>) -> ReplicaId {
     let (mut pause, mut move_at) = (MOVE_PAUSE, Instant::now() + MOVE_PAUSE);
+    let mut silent = Vec::new();
     loop {
+        log_reachability(replica, &mut silent);
         let state = view.cache.current();
         if let Some(group) = state.group(replica.key().group) {
             if change_members(replica, view, &state, group).await {
@@ -77,6 +79,16 @@ async fn follow_catalog(replica: &Replica, view: &View, drain: Drain<'_>) -> Rep
         }
         tokio::time::sleep(STEP).await;
     }
+}
+
+/// Logs the voters that have fallen silent or come back since `silent` was noted.
+fn log_reachability(replica: &Replica, silent: &mut Vec<WorkerId>) {
+    let group = replica.key().group;
+    let members = replica.member_statuses().into_iter().filter(|member| member.is_voter && !member.is_reachable);
+    let now: Vec<WorkerId> = members.map(|member| member.replica.worker).collect();
+    now.iter().filter(|worker| !silent.contains(worker)).for_each(|worker| tracing::warn!(%group, %worker, "a replica does not answer"));
+    silent.iter().filter(|worker| !now.contains(worker)).for_each(|worker| tracing::info!(%group, %worker, "a replica answers again"));
+    *silent = now;
 }
 
 /// Takes a step towards the wanted replicas, or reports the members. Answers whether there may be another step at once.

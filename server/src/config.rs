@@ -347,7 +347,7 @@ mod tests {
     #[test]
     fn the_example_has_every_key_and_says_the_defaults() {
         let untouched = File::parse(EXAMPLE).unwrap();
-        assert!(format!("{untouched:?}").matches("None").count() == 17, "{untouched:?}");
+        assert!(format!("{untouched:?}").matches("None").count() == 20, "{untouched:?}");
         let is_key = |line: &str| line.strip_prefix("# ").is_some_and(|l| l.split_once(" = ").is_some_and(|(k, _)| !k.contains(' ')));
         let switched_on: Vec<&str> = EXAMPLE.lines().map(|l| if is_key(l) { &l[2..] } else { l }).collect();
         let all = File::parse(&switched_on.join("\n")).unwrap();
@@ -374,8 +374,8 @@ mod tests {
         assert_eq!(config.log, "warn");
         let Settings::Start(start) = config.settings else { panic!() };
         assert_eq!((start.client.listen.as_str(), start.workers), ("0.0.0.0:1", Some(4)));
-        let Settings::Worker(worker) = load(&["worker", "--config", path]).unwrap().settings else { panic!() };
-        assert_eq!((worker.join.as_str(), worker.groups), ("there:1", GROUPS));
+        let Settings::Host(worker) = load(&["worker", "--config", path]).unwrap().settings else { panic!() };
+        assert_eq!((worker.network.join, worker.groups), (vec!["there:1".to_owned()], GROUPS));
     }
 
     #[test]

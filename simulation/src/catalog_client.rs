@@ -1,5 +1,6 @@
 //! The catalog at the other end of the simulated network, and its disk, which loses nothing: the catalog's own crashes are not the subject.
 
+use rpc::host_api::Members;
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use catalog::service::CatalogService;
-use common::ids::{CatalogVersion, Oid, Timestamp, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, WorkerId};
 use parking_lot::Mutex;
 use redb::StorageBackend;
 use rpc::catalog_api::{CatalogApi, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall, UpdateStream};
@@ -78,8 +79,16 @@ impl CatalogApi for CatalogClient {
         self.call("coordinator_alive", move |catalog| async move { catalog.coordinator_alive(name, address).await }).await
     }
 
-    async fn votes_decided(&self, worker: WorkerId, up_to: Timestamp) -> Answer<Vec<(WorkerId, Timestamp)>> {
-        self.call("votes_decided", move |catalog| async move { catalog.votes_decided(worker, up_to).await }).await
+    async fn report_members(&self, group: GroupId, epoch: u64, members: Members) -> Answer<()> {
+        self.call("report_members", move |catalog| async move { catalog.report_members(group, epoch, members).await }).await
+    }
+
+    async fn remove_worker(&self, worker: WorkerId) -> Answer<CatalogVersion> {
+        self.call("remove_worker", move |catalog| async move { catalog.remove_worker(worker).await }).await
+    }
+
+    async fn votes_decided(&self, group: GroupId, up_to: Timestamp) -> Answer<Vec<(GroupId, Timestamp)>> {
+        self.call("votes_decided", move |catalog| async move { catalog.votes_decided(group, up_to).await }).await
     }
 
     async fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answer<Timestamp> {

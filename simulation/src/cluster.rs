@@ -22,7 +22,7 @@ use txn::coordinator::CoordinatorOptions;
 use txn::keep_alive::keep_transactions_alive;
 use txn::schema_changes::tend_schema_changes;
 use txn::snapshots::tell_oldest;
-use worker::Worker;
+use worker::{Environment, Worker};
 
 use crate::catalog_client::{CatalogClient, CatalogFile};
 use crate::disk::{DiskOwner, SimulatedDisk};
@@ -153,7 +153,8 @@ impl Cluster {
     fn begin_catalog(&self) -> Result<(), Report> {
         self.registry.set_catalog(None);
         let [entries, marks] = self.catalog_files.each_ref().map(CatalogFile::next_life);
-        let service = CatalogService::over(Store::open_backends(entries, marks)?, Arc::clone(&self.clock));
+        let (store, stored) = Store::open_backends(entries, marks)?;
+        let service = CatalogService::over(Arc::new(store), stored, Arc::clone(&self.clock));
         common::tasks::spawn("watch_workers", Arc::clone(&service).watch_workers(CancellationToken::new()));
         self.registry.set_catalog(Some(service));
         Ok(())
@@ -185,9 +186,10 @@ impl Cluster {
             ..EngineOptions::new(PathBuf::from(format!("/worker-{number}")))
         };
         let directory = self.directory_of(link);
-        let opened = Worker::open(options, format!("worker-{number}"), catalog, cache, directory, Arc::clone(&self.clock));
+        let opened =
+            Worker::open(options, format!("worker-{number}"), Environment { catalog, cache, directory, clock: Arc::clone(&self.clock) });
         let worker = opened.await?;
-        self.registry.set_worker(place, worker.id(), Arc::clone(&worker) as Arc<dyn WorkerApi>);
+        self.registry.set_worker(place, worker.group(), Arc::clone(&worker) as Arc<dyn WorkerApi>);
         Ok(())
     }
 

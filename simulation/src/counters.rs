@@ -116,7 +116,7 @@ fn counter(cluster: &Cluster, state: &CatalogState, table: &str, id: i32) -> Opt
         partition: PartitionRef { id: owner.id, epoch: owner.epoch, shard: owner.shard },
         keys: vec![key.into()],
     };
-    Some(Counter { id, place: cluster.registry.place(owner.worker)?, request })
+    Some(Counter { id, place: cluster.registry.place(owner.group)?, request })
 }
 
 /// Starts the observer. Answers the statements that increment one family each.

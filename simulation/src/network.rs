@@ -341,6 +341,7 @@ impl Simulation for Hooks {
         let plant = match bug {
             InjectedBug::CommitVisibleInPart => Plant::CommitVisibleInPart,
             InjectedBug::FailedSyncAborts => Plant::FailedSyncAborts,
+            InjectedBug::LeaseNeverExpires | InjectedBug::LeaderServesEarly | InjectedBug::VotesAfterRestart => return false,
         };
         self.0.plant() == Some(plant)
     }

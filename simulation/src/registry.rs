@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use catalog::service::CatalogService;
-use common::ids::{TransactionId, WorkerId};
+use common::ids::{GroupId, TransactionId};
 use parking_lot::Mutex;
 use rpc::worker_api::WorkerApi;
 
@@ -14,7 +14,7 @@ use crate::network::Place;
 struct State {
     catalog: Option<Arc<CatalogService>>,
     workers: BTreeMap<Place, Arc<dyn WorkerApi>>,
-    places: BTreeMap<WorkerId, Place>,
+    places: BTreeMap<GroupId, Place>,
     kept_alive: BTreeSet<(Place, TransactionId)>,
 }
 
@@ -35,7 +35,7 @@ impl Registry {
         self.0.lock().workers.get(&place).cloned()
     }
 
-    pub(crate) fn set_worker(&self, place: Place, id: WorkerId, worker: Arc<dyn WorkerApi>) {
+    pub(crate) fn set_worker(&self, place: Place, id: GroupId, worker: Arc<dyn WorkerApi>) {
         let mut state = self.0.lock();
         state.workers.insert(place, worker);
         state.places.insert(id, place);
@@ -48,7 +48,7 @@ impl Registry {
     }
 
     /// The places of workers by their ids.
-    pub(crate) fn place(&self, id: WorkerId) -> Option<Place> {
+    pub(crate) fn place(&self, id: GroupId) -> Option<Place> {
         self.0.lock().places.get(&id).copied()
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use common::error::Report;
-use common::ids::{CatalogVersion, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId};
 use futures::StreamExt;
 use rpc::directory::WorkerDirectory;
 use rpc::error::RpcError;
@@ -33,13 +33,13 @@ pub(crate) struct Directory {
 }
 
 impl WorkerDirectory for Directory {
-    fn worker(&self, id: WorkerId) -> Answer<Arc<dyn WorkerApi>> {
-        let place = self.registry.place(id).ok_or(RpcError::UnknownWorker(id))?;
+    fn leader(&self, id: GroupId) -> Answer<Arc<dyn WorkerApi>> {
+        let place = self.registry.place(id).ok_or(RpcError::UnknownGroup(id))?;
         let link = Link { to: place, ..self.from };
         Ok(Arc::new(Client { network: Arc::clone(&self.network), registry: Arc::clone(&self.registry), link }))
     }
 
-    fn is_local(&self, _: WorkerId) -> bool {
+    fn is_local(&self, _: GroupId) -> bool {
         false
     }
 }

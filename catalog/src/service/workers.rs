@@ -210,7 +210,22 @@ mod tests {
 
     fn new_worker(number: u32) -> RegisterRequest {
         let (node, address, log_end) = (NodeId(number.into()), format!("127.0.0.1:{number}"), LogPosition(10));
-        RegisterRequest { id: None, node, cluster: None, seen: None, log_end, address, shards: 1, last_timestamp: Timestamp::MIN }
+        let (id, cluster, seen, sql_address, zone, catalog_role, lost, adopted) = Default::default();
+        RegisterRequest {
+            id,
+            node,
+            cluster,
+            seen,
+            log_end,
+            address,
+            sql_address,
+            zone,
+            shards: 1,
+            catalog_role,
+            lost,
+            adopted,
+            last_timestamp: Timestamp::MIN,
+        }
     }
 
     fn refusal(service: &CatalogService, request: RegisterRequest) -> Mismatch {

@@ -12,7 +12,7 @@ use catalog::objects::{
 use catalog::state::changes::Change;
 use catalog::state::{CatalogState, PUBLIC_SCHEMA};
 use common::datum::Datum;
-use common::ids::{Epoch, Oid, PartitionId, RelationId, ShardId, Timestamp, WorkerId};
+use common::ids::{Epoch, GroupId, Oid, PartitionId, RelationId, ShardId, Timestamp, WorkerId};
 use common::types::{Scalar, SqlType};
 use functions::context::{CatalogLookup, SessionSettings};
 use partition::key::{KeyColumn, KeySchema};
@@ -54,7 +54,7 @@ fn partitioning(method: PartitionMethod, attnum: i16, ty: SqlType) -> Partitioni
 }
 
 fn map(relation: u32, first: u64, bound: Bytes) -> PartitionMap {
-    let part = |id, lower| Partition { id: PartitionId(id), lower, epoch: Epoch(1), worker: WorkerId(1), shard: ShardId(0) };
+    let part = |id, lower| Partition { id: PartitionId(id), lower, epoch: Epoch(1), group: GroupId(1), shard: ShardId(0) };
     PartitionMap {
         relation: RelationId(relation),
         partitions: vec![part(first, Bytes::new()), part(first + 1, bound)],
@@ -125,7 +125,7 @@ fn state() -> Arc<CatalogState> {
         nulls_not_distinct: false,
         method: None,
     };
-    let worker = Worker { id: WorkerId(1), address: "w1:7400".into(), state: WorkerState::Down, shards: 1 };
+    let worker = Worker { state: WorkerState::Down, ..Worker::new(WorkerId(1), "w1:7400".into(), 1) };
     let changes = [
         Change::PutWorker(worker),
         Change::CreateTable(table),

@@ -163,7 +163,7 @@ fn a_transaction_shows_itself_only_to_itself_until_it_commits() {
         assert_eq!(engine.transaction_state(TransactionId(5)), TransactionState::Open);
     });
     assert_eq!(
-        engine.recovered().iter().map(|one| (one.id, one.state.clone(), one.keys.len())).collect::<Vec<_>>(),
+        engine.recovered().unwrap().iter().map(|one| (one.id, one.state.clone(), one.keys.len())).collect::<Vec<_>>(),
         [(TransactionId(5), TransactionState::Open, 0)]
     );
     engine.append(&[prepare(5, 30)]).unwrap();
@@ -177,7 +177,7 @@ fn a_transaction_shows_itself_only_to_itself_until_it_commits() {
         let participants = vec![GroupId(1), GroupId(2)];
         assert_eq!(engine.transaction_state(TransactionId(5)), TransactionState::Prepared { at: Timestamp(30), participants });
     });
-    let [recovered] = &engine.recovered()[..] else { panic!("one transaction is prepared") };
+    let [recovered] = &engine.recovered().unwrap()[..] else { panic!("one transaction is prepared") };
     assert_eq!(recovered.keys, ["a", "b", "c"].map(|key| (SHARD, TABLE, Bytes::from(key))));
     engine.append(&[decide(5, Some(40))]).unwrap();
     everywhere(dir.path(), engine, |engine| {
@@ -200,7 +200,7 @@ fn an_aborted_transaction_leaves_nothing() {
     everywhere(dir.path(), engine, |engine| {
         assert_eq!(scan(engine, "", None, false, 99), "a@10=old");
         assert_eq!(engine.transaction_state(TransactionId(5)), TransactionState::Aborted);
-        assert!(engine.recovered().is_empty());
+        assert!(engine.recovered().unwrap().is_empty());
     });
 }
 

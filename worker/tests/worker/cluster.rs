@@ -18,7 +18,7 @@ use catalog::state::{CatalogState, PUBLIC_SCHEMA};
 use common::clock::{Clock, SystemClock};
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::{CatalogVersion, Oid, OwnWrites, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, OwnWrites, RelationId, Timestamp, TransactionId};
 use common::row::{decode_row, encode_row};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
@@ -31,7 +31,7 @@ use storage::EngineOptions;
 use storage::disk::FaultDisk;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
-use worker::Worker;
+use worker::{Environment, Worker};
 
 /// Of the workers of [`Cluster::start_with_faults`]: segments of the log and memtables.
 pub(crate) const SMALL_BYTES: usize = 32 << 10;
@@ -64,15 +64,15 @@ pub(crate) async fn until(condition: impl AsyncFn() -> bool) {
 }
 
 #[derive(Default)]
-pub(crate) struct Directory(Mutex<HashMap<WorkerId, Arc<Worker>>>);
+pub(crate) struct Directory(Mutex<HashMap<GroupId, Arc<Worker>>>);
 
 impl WorkerDirectory for Directory {
-    fn worker(&self, id: WorkerId) -> Answer<Arc<dyn WorkerApi>> {
+    fn leader(&self, id: GroupId) -> Answer<Arc<dyn WorkerApi>> {
         let worker = self.0.lock().get(&id).cloned();
         worker.map(|w| w as Arc<dyn WorkerApi>).ok_or_else(|| Report::new(SqlState::CONNECTION_FAILURE, format!("worker {id} is away")))
     }
 
-    fn is_local(&self, _: WorkerId) -> bool {
+    fn is_local(&self, _: GroupId) -> bool {
         true
     }
 }
@@ -106,7 +106,7 @@ impl Cluster {
         let cache = CatalogCache::start(Arc::clone(&service) as Arc<dyn CatalogApi>, stop.clone()).await.unwrap();
         let cluster = Self { dir, service, cache, directory: Arc::default(), clock, disks, stop };
         for number in 1..=workers {
-            assert_eq!(cluster.open(number).await.id(), WorkerId(number));
+            assert_eq!(cluster.open(number).await.group(), GroupId(number));
         }
         cluster.settle().await;
         cluster
@@ -127,9 +127,9 @@ impl Cluster {
             let (address, clock) = (format!("worker-{number}"), Arc::clone(&self.clock) as Arc<dyn Clock>);
             let directory = Arc::clone(&self.directory) as Arc<dyn WorkerDirectory>;
             let catalog = Arc::clone(&self.service) as Arc<dyn CatalogApi>;
-            match Worker::open(options, address, catalog, Arc::clone(&self.cache), directory, clock).await {
+            match Worker::open(options, address, Environment { catalog, cache: Arc::clone(&self.cache), directory, clock }).await {
                 Ok(worker) => {
-                    self.directory.0.lock().insert(worker.id(), Arc::clone(&worker));
+                    self.directory.0.lock().insert(worker.group(), Arc::clone(&worker));
                     return worker;
                 }
                 Err(error) => last = Some(error),
@@ -162,20 +162,20 @@ impl Cluster {
 
     /// Ends a worker as a crash does.
     pub(crate) fn crash(&self, number: u32) {
-        self.directory.0.lock().remove(&WorkerId(number));
+        self.directory.0.lock().remove(&GroupId(number));
     }
 
     /// Takes a worker away from the others without ending it.
     pub(crate) fn hide(&self, number: u32) -> Arc<Worker> {
-        self.directory.0.lock().remove(&WorkerId(number)).unwrap()
+        self.directory.0.lock().remove(&GroupId(number)).unwrap()
     }
 
     pub(crate) fn show(&self, worker: Arc<Worker>) {
-        self.directory.0.lock().insert(worker.id(), worker);
+        self.directory.0.lock().insert(worker.group(), worker);
     }
 
     pub(crate) fn worker(&self, number: u32) -> Arc<Worker> {
-        Arc::clone(&self.directory.0.lock()[&WorkerId(number)])
+        Arc::clone(&self.directory.0.lock()[&GroupId(number)])
     }
 
     pub(crate) fn state(&self) -> Arc<CatalogState> {
@@ -209,7 +209,7 @@ impl Cluster {
 
     /// A table (id int8 primary key, n int4, t text) of this many range partitions, at 0, 1000, 2000, …
     pub(crate) async fn table(&self, partitions: usize) -> TestTable {
-        let (oid, storage) = (Oid(self.id().await), RelationId(self.id().await));
+        let (oid, storage) = (Oid(self.group().await), RelationId(self.group().await));
         let key = KeySchema { columns: vec![KeyColumn::ascending(Scalar::Int8.into())], hash_columns: 0, hash_buckets: 0 };
         let lowers: Vec<Bytes> = (0..partitions)
             .map(|p| if p == 0 { Bytes::new() } else { key.key(&[Datum::Int8(1_000 * p as i64)]).unwrap().into() })
@@ -263,7 +263,7 @@ impl Cluster {
 
     /// An index on column n, that includes t; a global one has partitions at 0 and 500.
     pub(crate) async fn index(&self, table: &TestTable, unique: bool, maintenance: Option<Maintenance>) -> Index {
-        let (oid, storage) = (Oid(self.id().await), RelationId(self.id().await));
+        let (oid, storage) = (Oid(self.group().await), RelationId(self.group().await));
         let key = KeySchema { columns: vec![KeyColumn::ascending(Scalar::Int4.into())], hash_columns: 0, hash_buckets: 0 };
         let partitioning = Partitioning {
             method: PartitionMethod::Range,
@@ -307,7 +307,7 @@ impl Cluster {
     pub(crate) fn route(&self, table: &TestTable, id: i64) -> (Arc<Worker>, PartitionRef) {
         let at = self.state().bounds(table.storage).unwrap().route(&table.row_key(id));
         let partition = self.map(table.storage).partitions[at].clone();
-        let worker = self.worker(partition.worker.0);
+        let worker = self.worker(partition.group.0);
         (worker, PartitionRef { id: partition.id, epoch: partition.epoch, shard: partition.shard })
     }
 
@@ -379,7 +379,7 @@ impl Cluster {
                 reverse: false,
                 limit: u32::MAX,
             };
-            rows.extend(self.worker(partition.worker.0).range(request).await.unwrap().rows);
+            rows.extend(self.worker(partition.group.0).range(request).await.unwrap().rows);
         }
         rows
     }

@@ -1,6 +1,6 @@
 //! A full disk, a failed sync, and what a restart must find.
 
-use common::ids::{Timestamp, TransactionId, WorkerId};
+use common::ids::{GroupId, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
 use rpc::catalog_api::CatalogApi;
 use rpc::identity::CatalogPosition;
@@ -186,8 +186,8 @@ async fn a_decision_is_durable_before_the_others_may_forget_it() {
     let at = prepared(&cluster, transaction, update(&cluster, &table, 1, 1)).await;
     cluster.worker(1).decide(transaction, Outcome::Committed(at)).await.unwrap();
     until(async || {
-        let reported = cluster.service.votes_decided(WorkerId(2), Timestamp::MIN).await.unwrap();
-        reported.iter().any(|(worker, up_to)| *worker == WorkerId(1) && *up_to > at)
+        let reported = cluster.service.votes_decided(GroupId(2), Timestamp::MIN).await.unwrap();
+        reported.iter().any(|(worker, up_to)| *worker == GroupId(1) && *up_to > at)
     })
     .await;
     cluster.disk(1).lose_unsynced(&mut || true).unwrap();

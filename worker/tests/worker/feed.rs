@@ -8,7 +8,7 @@ use bytes::Bytes;
 use catalog::objects::{Index, Maintenance, PartitionMap};
 use catalog::state::changes::Change;
 use common::datum::Datum;
-use common::ids::{Oid, RelationId, ShardId, Timestamp, WorkerId};
+use common::ids::{GroupId, Oid, RelationId, ShardId, Timestamp};
 use rpc::worker_api::*;
 
 use crate::cluster::{Cluster, SMALL_BYTES, TestTable, entry_key, n_of, row, until};
@@ -108,7 +108,7 @@ async fn transactions_are_fed_when_they_are_decided() {
         let request = PrepareRequest {
             catalog_version: version,
             transaction: open,
-            participants: vec![WorkerId(1), WorkerId(2)],
+            participants: vec![GroupId(1), GroupId(2)],
             writes: part(id, 30),
             wait: LockWait::FOREVER,
             is_known: false,
@@ -269,7 +269,7 @@ async fn the_feed_of_another_key_space_moves_no_watermark() {
         catalog_version: cluster.version(),
         index: index.oid,
         storage: old,
-        source: (WorkerId(1), ShardId(0)),
+        source: (GroupId(1), ShardId(0)),
         after: Timestamp::MIN,
         up_to: Timestamp::MAX,
         changes: Vec::new(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::{Timestamp, TransactionId, WorkerId};
+use common::ids::{GroupId, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
 use rpc::worker_api::*;
 
@@ -46,7 +46,7 @@ pub(crate) fn commit(cluster: &Cluster, transaction: TransactionId, writes: Vec<
 }
 
 pub(crate) fn prepare(cluster: &Cluster, transaction: TransactionId, writes: Vec<PartitionWrites>) -> PrepareRequest {
-    let participants = vec![WorkerId(1), WorkerId(2)];
+    let participants = vec![GroupId(1), GroupId(2)];
     PrepareRequest {
         catalog_version: cluster.version(),
         transaction,
@@ -60,8 +60,8 @@ pub(crate) fn prepare(cluster: &Cluster, transaction: TransactionId, writes: Vec
 
 /// A row on worker 1 and a row on worker 2.
 pub(crate) fn one_each(cluster: &Cluster, table: &TestTable) -> (i64, i64) {
-    let first = cluster.route(table, 1).0.id();
-    if first == WorkerId(1) { (1, 1_001) } else { (1_001, 1) }
+    let first = cluster.route(table, 1).0.group();
+    if first == GroupId(1) { (1, 1_001) } else { (1_001, 1) }
 }
 
 fn undo(transaction: TransactionId, after: Timestamp, stage: u32) -> UndoRequest {

@@ -79,7 +79,7 @@ fn assert_whole(dir: &Path, log_end: LogPosition) {
     let engine = reopen();
     assert!(has(&engine, TABLE, 0..ROWS));
     assert_eq!((engine.log_end(), engine.metadata(SHARDS[0], b"id")), (log_end, Some(Bytes::from("1"))));
-    assert!(matches!(&engine.recovered()[..], [prepared] if prepared.keys == [(SHARDS[0], OTHER, Bytes::from("k"))]));
+    assert!(matches!(&engine.recovered().unwrap()[..], [prepared] if prepared.keys == [(SHARDS[0], OTHER, Bytes::from("k"))]));
     insert(&engine, TABLE, ROWS..ROWS + 2).unwrap();
     drop(engine);
     let engine = reopen();
