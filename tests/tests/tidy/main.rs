@@ -23,7 +23,8 @@ const FORBIDDEN: [(&str, &str); 6] = [
     ("sql/syntax", "functions"),
 ];
 /// Crates that build and test without DataFusion.
-const WITHOUT_DATAFUSION: [&str; 8] = ["common", "types", "partition", "storage", "rpc", "catalog", "sql/syntax", "sql/plpgsql"];
+const WITHOUT_DATAFUSION: [&str; 9] =
+    ["replication", "common", "types", "partition", "storage", "rpc", "catalog", "sql/syntax", "sql/plpgsql"];
 /// The crate whose folders are one recursion: statements run constraints and triggers, which run statements.
 const RECURSIVE: &str = "coordinator/executor";
 
