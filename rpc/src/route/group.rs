@@ -8,7 +8,9 @@ use common::error::Report;
 use common::ids::GroupId;
 use common::sqlstate::SqlState;
 use futures::StreamExt;
+use tokio::time::Instant;
 
+use super::attempts::{Effect, Failure};
 use super::leaders::{Leaders, Member, Target};
 use crate::calls::{Caller, Fragments, WorkerCall, WorkerReply};
 use crate::error::{NOT_LEADER, RpcError, is_lost_answer};
@@ -17,6 +19,8 @@ use crate::worker_api::{Answer, BatchStream, FragmentRequest};
 
 /// How long a follower may take to answer before the next replica is asked.
 const FOLLOWER_PATIENCE: Duration = Duration::from_millis(250);
+/// How long one that has taken longer is left out; then one read tries it again.
+const FOLLOWER_AVOIDED: Duration = Duration::from_secs(5);
 
 /// The route to a group.
 #[derive(Debug)]
@@ -34,7 +38,7 @@ impl GroupRoute {
 
     /// These are the replicas now.
     pub fn set_members(&self, members: Vec<Member>, is_replicated: bool) {
-        self.leaders.set_members(members, is_replicated);
+        self.leaders.set_members(members, &[], is_replicated);
     }
 
     /// Whether this process led the group last.
@@ -44,10 +48,18 @@ impl GroupRoute {
 
     /// The first answer of a replica: this process is asked first, then this zone, then the rest.
     async fn nearest<T, F: Future<Output = Answer<T>>>(&self, attempt: impl Fn(Arc<Target>) -> F) -> Option<T> {
+        if !self.leaders.is_replicated() {
+            return None;
+        }
         let mut targets = self.leaders.targets();
         targets.sort_by_key(|target| (!target.is_local, target.member.zone != self.zone));
         for target in targets {
-            if let Ok(Ok(answer)) = tokio::time::timeout(FOLLOWER_PATIENCE, attempt(target)).await {
+            if !may_try(&target) {
+                continue;
+            }
+            let answer = tokio::time::timeout(FOLLOWER_PATIENCE, attempt(Arc::clone(&target))).await;
+            *target.avoided_until.lock() = answer.is_err().then(|| Instant::now() + FOLLOWER_AVOIDED);
+            if let Ok(Ok(answer)) = answer {
                 return Some(answer);
             }
         }
@@ -71,11 +83,12 @@ impl Caller<WorkerCall, WorkerReply> for GroupRoute {
         {
             return Ok(reply);
         }
-        let is_final = matches!(call, WorkerCall::Commit { .. } | WorkerCall::Prepare { .. });
-        // A new leader aborts a transaction whose write it finds in the log, so no write is made twice.
-        let is_write = matches!(call, WorkerCall::Write { .. } | WorkerCall::Undo { .. });
-        let answer = self.leaders.run(|is_new_leader| !is_final && (is_new_leader || !is_write), attempt).await;
-        answer.map_err(|error| if is_final && is_lost_answer(&error) { error } else { failover(&self.leaders, error) })
+        let effect = effect_of(&call);
+        self.leaders.run(effect, attempt).await.map_err(|failure| match failure {
+            // Only its caller can find out whether it has committed.
+            Failure::Attempt(error) if effect == Effect::Once && is_lost_answer(&error) => error,
+            failure => failover(&self.leaders, failure),
+        })
     }
 }
 
@@ -90,23 +103,55 @@ impl Fragments for GroupRoute {
         if request.context.follower_snapshot().is_some()
             && let Some((_, batches)) = self.nearest(attempt).await
         {
-            return Ok(batches.map(move |batch| batch.map_err(|error| failover(&leaders, error))).boxed());
+            return Ok(batches.map(move |batch| batch.map_err(|error| failover(&leaders, Failure::Attempt(error)))).boxed());
         }
-        let (target, batches) = self.leaders.run(|_| true, attempt).await.map_err(|error| failover(&leaders, error))?;
+        let (target, batches) = self.leaders.run(Effect::None, attempt).await.map_err(|failure| failover(&leaders, failure))?;
         if !leaders.is_replicated() {
             return Ok(batches);
         }
         let watched = futures::stream::try_unfold((leaders, target, batches), |(leaders, target, mut batches)| async move {
             let next = leaders.watched(&target, async { batches.next().await.transpose() }).await;
-            let next = next.map_err(|error| failover(&leaders, error))?;
+            let next = next.map_err(|failure| failover(&leaders, failure))?;
             Ok(next.map(|batch| (batch, (leaders, target, batches))))
         });
         Ok(watched.boxed())
     }
 }
 
+/// Whether a replica gets a follower read now.
+fn may_try(target: &Target) -> bool {
+    let mut avoided_until = target.avoided_until.lock();
+    let Some(until) = avoided_until.as_mut() else { return true };
+    let now = Instant::now();
+    let is_due = now >= *until;
+    if is_due {
+        *until = now + FOLLOWER_AVOIDED;
+    }
+    is_due
+}
+
+fn effect_of(call: &WorkerCall) -> Effect {
+    match call {
+        WorkerCall::Commit { .. } | WorkerCall::Prepare { .. } => Effect::Once,
+        // A new leader aborts a transaction whose write it finds in the log, so no write is made twice.
+        WorkerCall::Write { .. } | WorkerCall::Undo { .. } => Effect::OncePerLeader,
+        WorkerCall::Get { .. }
+        | WorkerCall::Range { .. }
+        | WorkerCall::LockWaits { .. }
+        | WorkerCall::HeldLocks { .. }
+        | WorkerCall::IndexFresh { .. }
+        | WorkerCall::IndexLag { .. }
+        | WorkerCall::Sizes { .. } => Effect::None,
+        _ => Effect::Idempotent,
+    }
+}
+
 /// In a replicated group, a lost leader or lost locks are a reason to run the transaction again.
-fn failover(leaders: &Leaders, error: Report) -> Report {
+fn failover(leaders: &Leaders, failure: Failure) -> Report {
+    let error = match failure {
+        Failure::Attempt(error) => error,
+        Failure::NoLeader(error) => return error,
+    };
     let is_failover = is_lost_answer(&error) || error.sqlstate == NOT_LEADER || error.sqlstate == SqlState::TRANSACTION_ROLLBACK;
     if is_failover && leaders.is_replicated() { RpcError::Failover { group: leaders.group, cause: error.message }.into() } else { error }
 }

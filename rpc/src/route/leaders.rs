@@ -1,27 +1,24 @@
-//! Finds the leader among the replicas of one group, and runs calls against it.
+//! Finds the leader among the replicas of one group.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use common::error::Report;
 use common::ids::{GroupId, WorkerId};
-use common::sqlstate::SqlState;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::error::{NOT_LEADER, REFUSED, RpcError, is_lost_answer};
+use crate::error::RpcError;
 use crate::host_api::{HostApi, LEADER_POLL, Transport};
 use crate::worker_api::Answer;
 
 /// How long a call waits for its group to have a leader.
 pub const LEADER_WAIT: Duration = Duration::from_secs(5);
-/// While a call is unanswered, the replicas are asked this often whether another one leads.
-const PATIENCE: Duration = Duration::from_millis(200);
-/// How long the answer of a former leader is still waited for: it may be on its way.
-const GRACE: Duration = Duration::from_millis(50);
 /// A search gives up on replicas that are silent for this long, and the next one asks all of them again.
 const SEARCH_LIMIT: Duration = Duration::from_millis(LEADER_POLL.as_millis() as u64 + 100);
 /// A search that finds nobody takes at least this long.
@@ -41,20 +38,40 @@ pub(super) struct Target {
     pub(super) member: Member,
     pub(super) host: Arc<dyn HostApi>,
     pub(super) is_local: bool,
+    /// Until then it gets no follower reads, because it has left one unanswered.
+    pub(super) avoided_until: Mutex<Option<Instant>>,
+}
+
+impl Target {
+    /// Whether both are the same node.
+    pub(super) fn is(&self, other: &Self) -> bool {
+        self.member.address == other.member.address
+    }
 }
 
 #[derive(Debug, Default)]
 struct Candidates {
+    /// The replicas, and then the seeds: nodes that may be replicas, or know them.
     targets: Vec<Arc<Target>>,
+    replicas: usize,
     is_replicated: bool,
+}
+
+impl Candidates {
+    /// The seeds stand in for the replicas as long as none is known.
+    fn replicas(&self) -> &[Arc<Target>] {
+        if self.replicas == 0 { &self.targets } else { &self.targets[..self.replicas] }
+    }
 }
 
 /// What a search has found.
 #[derive(Clone, Debug, Default)]
-struct Found {
+pub(super) struct Found {
     leader: Option<Arc<Target>>,
     /// The replicas that have answered.
     reached: usize,
+    /// The errors of others.
+    errors: Vec<String>,
 }
 
 /// The replicas of one group, and which of them led last.
@@ -63,36 +80,81 @@ pub(super) struct Leaders {
     pub(super) group: GroupId,
     transport: Arc<dyn Transport>,
     candidates: ArcSwap<Candidates>,
+    /// Held while the candidates or the leader are changed, so that the leader is always a candidate.
+    changing: Mutex<()>,
     leader: watch::Sender<Option<Arc<Target>>>,
+    /// Whether the last search has found nobody.
+    is_vacant: AtomicBool,
     /// When the last search ended, and its result. Held during a search, so that all who wait share one.
-    search: tokio::sync::Mutex<(Instant, Found)>,
+    search: tokio::sync::Mutex<Option<(Instant, Found)>>,
 }
 
 impl Leaders {
     pub(super) fn new(group: GroupId, transport: Arc<dyn Transport>) -> Self {
-        let search = tokio::sync::Mutex::new((Instant::now(), Found::default()));
-        Self { group, transport, candidates: ArcSwap::default(), leader: watch::Sender::new(None), search }
+        Self {
+            group,
+            transport,
+            candidates: ArcSwap::default(),
+            changing: Mutex::default(),
+            leader: watch::Sender::new(None),
+            is_vacant: AtomicBool::new(false),
+            search: tokio::sync::Mutex::default(),
+        }
     }
 
-    /// These are the replicas now. One whose address cannot be used is left out.
-    pub(super) fn set_members(&self, members: Vec<Member>, is_replicated: bool) {
-        let known = self.candidates.load();
-        if known.is_replicated == is_replicated && known.targets.iter().map(|target| &target.member).eq(&members) {
-            return;
+    /// These are the replicas and the seeds now. One whose address cannot be used is left out.
+    pub(super) fn set_members(&self, replicas: Vec<Member>, seeds: &[String], is_replicated: bool) {
+        let _changing = self.changing.lock();
+        let mut targets: Vec<_> = replicas.into_iter().filter_map(|member| self.target(member)).collect();
+        let replicas = targets.len();
+        self.add_seeds(&mut targets, seeds);
+        self.publish(Candidates { targets, replicas, is_replicated });
+    }
+
+    /// Adds replicas of the catalog that another node knows of.
+    fn add_addresses(&self, addresses: &[String]) {
+        let _changing = self.changing.lock();
+        let known = self.candidates.load_full();
+        let mut targets = known.targets.clone();
+        self.add_seeds(&mut targets, addresses);
+        if targets.len() > known.targets.len() {
+            self.publish(Candidates { targets, replicas: known.replicas, is_replicated: true });
         }
-        let target = |member: Member| {
-            let host =
-                self.transport.host(&member.address).inspect_err(|error| tracing::warn!(%error, "a replica cannot be called")).ok()?;
-            Some(Arc::new(Target { is_local: self.transport.is_local(&member.address), member, host }))
-        };
-        let targets: Vec<_> = members.into_iter().filter(|member| !member.address.is_empty()).filter_map(target).collect();
+    }
+
+    fn add_seeds(&self, targets: &mut Vec<Arc<Target>>, addresses: &[String]) {
+        for address in addresses {
+            if targets.iter().all(|target| target.member.address != *address) {
+                targets.extend(self.target(Member::at(address.clone())));
+            }
+        }
+    }
+
+    fn target(&self, member: Member) -> Option<Arc<Target>> {
+        if member.address.is_empty() {
+            return None;
+        }
+        if let Some(known) = self.candidates.load().targets.iter().find(|target| target.member == member) {
+            return Some(Arc::clone(known));
+        }
+        let host = self.transport.host(&member.address).inspect_err(|error| tracing::warn!(%error, "a replica cannot be called")).ok()?;
+        Some(Arc::new(Target { is_local: self.transport.is_local(&member.address), member, host, avoided_until: Mutex::default() }))
+    }
+
+    fn publish(&self, candidates: Candidates) {
+        let targets = &candidates.targets;
+        let same = self.leader().and_then(|leader| targets.iter().find(|target| target.is(&leader)));
+        let leader = same.or(targets.first().filter(|_| targets.len() == 1)).cloned();
+        self.candidates.store(Arc::new(candidates));
+        self.set_leader(leader);
+    }
+
+    fn set_leader(&self, new: Option<Arc<Target>>) {
         self.leader.send_if_modified(|leader| {
-            let same = leader.as_ref().and_then(|leader| targets.iter().find(|target| target.member.address == leader.member.address));
-            let has_moved = same.is_none();
-            *leader = same.or(targets.first().filter(|_| targets.len() == 1)).cloned();
-            has_moved
+            let is_same = leader.as_ref().zip(new.as_ref()).is_some_and(|(old, new)| old.is(new));
+            *leader = new;
+            !is_same
         });
-        self.candidates.store(Arc::new(Candidates { targets, is_replicated }));
     }
 
     pub(super) fn targets(&self) -> Vec<Arc<Target>> {
@@ -108,123 +170,81 @@ impl Leaders {
         self.leader.borrow().clone()
     }
 
+    /// The same, unless a search has found since that nobody leads: a call that waits here is known not to be carried out, but one that is sent to a
+    /// silent replica is not.
+    pub(super) fn trusted_leader(&self) -> Option<Arc<Target>> {
+        self.leader().filter(|_| !(self.is_vacant.load(Ordering::Relaxed) && self.is_replicated()))
+    }
+
     /// Waits until another replica than that one is known to lead.
     pub(super) async fn moved_from(&self, target: &Target) {
-        let is_other = |leader: &Option<Arc<Target>>| leader.as_ref().is_none_or(|leader| leader.member.address != target.member.address);
+        let is_other = |leader: &Option<Arc<Target>>| leader.as_ref().is_none_or(|leader| !leader.is(target));
         // The sender is `self`: it cannot be gone.
         _ = self.leader.subscribe().wait_for(is_other).await;
     }
 
-    /// Runs `attempt` against the leader, until one has carried it out or [`LEADER_WAIT`] has passed without any.
-    /// After a lost answer it is repeated only if `may_repeat`, which learns whether the leader has changed since.
-    pub(super) async fn run<T, F: Future<Output = Answer<T>>>(
-        &self,
-        may_repeat: impl Fn(bool) -> bool,
-        attempt: impl Fn(Arc<Target>) -> F,
-    ) -> Answer<T> {
-        let (mut next, mut deadline) = (self.leader(), None);
+    /// The leader according to a search that has ended after `since`; an error once there has been none for [`LEADER_WAIT`].
+    pub(super) async fn find_leader(&self, mut since: Instant) -> Answer<Arc<Target>> {
+        let deadline = Instant::now() + LEADER_WAIT;
         loop {
-            let mut lost = None;
-            if let Some(target) = next {
-                let error = match self.watched(&target, attempt(Arc::clone(&target))).await {
-                    Ok(answer) => return Ok(answer),
-                    Err(error) => error,
-                };
-                if error.sqlstate != NOT_LEADER {
-                    let is_lost = is_lost_answer(&error);
-                    if !self.is_replicated() || !(is_unreachable(&error) || (is_lost && may_repeat(true))) {
-                        return Err(error);
-                    }
-                    lost = is_lost.then_some((target, error));
-                }
+            let Found { leader, reached, mut errors } = self.find(since).await;
+            if let Some(leader) = leader {
+                return Ok(leader);
             }
-            let found = self.find_until(*deadline.get_or_insert_with(|| Instant::now() + LEADER_WAIT)).await?;
-            if let Some((_, error)) = lost.filter(|(target, _)| target.member.address == found.member.address && !may_repeat(false)) {
-                return Err(error);
-            }
-            next = Some(found);
-        }
-    }
-
-    /// The answer of a replica, unless it loses the leadership first.
-    pub(super) async fn watched<T>(&self, target: &Target, answer: impl Future<Output = Answer<T>>) -> Answer<T> {
-        if !self.is_replicated() {
-            return answer.await;
-        }
-        let superseded = async {
-            tokio::time::sleep(PATIENCE).await;
-            Box::pin(self.superseded(target)).await;
-        };
-        tokio::select! {
-            biased;
-            answer = answer => answer,
-            () = superseded => Err(RpcError::LeaderLost(self.group).into()),
-        }
-    }
-
-    /// Ends when another replica leads, or none has for [`LEADER_WAIT`].
-    async fn superseded(&self, target: &Target) {
-        while let Ok(leader) = self.find_until(Instant::now() + LEADER_WAIT).await {
-            if leader.member.address != target.member.address {
-                return tokio::time::sleep(GRACE).await;
-            }
-            tokio::time::sleep(PATIENCE).await;
-        }
-    }
-
-    async fn find_until(&self, deadline: Instant) -> Answer<Arc<Target>> {
-        loop {
-            let Found { leader, reached } = self.find().await;
-            match leader {
-                Some(leader) if Instant::now() < deadline => return Ok(leader),
-                _ if Instant::now() < deadline => {}
-                _ => return Err(RpcError::NoLeader { group: self.group, reached, replicas: self.candidates.load().targets.len() }.into()),
+            since = Instant::now();
+            if since >= deadline {
+                let replicas = self.candidates.load().replicas().len();
+                errors.sort();
+                let detail = (!errors.is_empty()).then(|| format!("The last errors were: {}.", errors.join("; ")));
+                return Err(Report { detail, ..Report::from(RpcError::NoLeader { group: self.group, reached, replicas }) });
             }
         }
     }
 
-    async fn find(&self) -> Found {
-        let asked = Instant::now();
+    /// The result of a search that has ended after `since`.
+    pub(super) async fn find(&self, since: Instant) -> Found {
         let mut last = self.search.lock().await;
-        if last.0 <= asked {
-            let found = self.search().await;
-            match &found.leader {
-                Some(leader) => _ = self.leader.send_replace(Some(Arc::clone(leader))),
-                None => tokio::time::sleep_until(asked + SEARCH_PAUSE).await,
-            }
-            *last = (Instant::now(), found);
+        if let Some((_, found)) = last.as_ref().filter(|(ended, _)| *ended > since) {
+            return found.clone();
         }
-        last.1.clone()
-    }
-
-    async fn search(&self) -> Found {
-        let ask = |target: Arc<Target>| async move { (target.host.await_leader(self.group).await, target) };
-        let replies: FuturesUnordered<_> = self.targets().into_iter().map(ask).collect();
-        let mut replies = std::pin::pin!(replies.take_until(tokio::time::sleep(SEARCH_LIMIT)));
-        let mut found = Found::default();
-        while let Some((reply, target)) = replies.next().await {
-            let Ok(reply) = reply else { continue };
-            found.reached += 1;
-            if reply.is_leader {
-                return Found { leader: Some(target), ..found };
-            }
-            self.add_addresses(reply.catalog_addresses);
+        let began = Instant::now();
+        let mut found = self.search().await;
+        found.leader = found.leader.and_then(|leader| self.adopt(&leader));
+        self.is_vacant.store(found.leader.is_none(), Ordering::Relaxed);
+        if found.leader.is_none() {
+            tokio::time::sleep_until(began + SEARCH_PAUSE).await;
         }
+        *last = Some((Instant::now(), found.clone()));
         found
     }
 
-    /// Adds replicas of the catalog that another node knows of.
-    fn add_addresses(&self, addresses: Vec<String>) {
-        let mut members: Vec<Member> = self.targets().iter().map(|target| target.member.clone()).collect();
-        let known = members.len();
-        for address in addresses {
-            if members.iter().all(|member| member.address != address) {
-                members.push(Member::at(address));
+    /// Makes a replica the leader, if it is still a candidate.
+    fn adopt(&self, leader: &Target) -> Option<Arc<Target>> {
+        let _changing = self.changing.lock();
+        let leader = self.candidates.load().targets.iter().find(|target| target.is(leader)).cloned()?;
+        self.set_leader(Some(Arc::clone(&leader)));
+        Some(leader)
+    }
+
+    async fn search(&self) -> Found {
+        let candidates = self.candidates.load_full();
+        // A seed may be a replica under another name, which would pass for another leader. So seeds are asked only when the replicas have failed.
+        let asked = if self.is_vacant.load(Ordering::Relaxed) { &candidates.targets[..] } else { candidates.replicas() };
+        let ask = |at: usize| async move { (asked[at].host.await_leader(self.group).await, at) };
+        let replies: FuturesUnordered<_> = (0..asked.len()).map(ask).collect();
+        let mut replies = std::pin::pin!(replies.take_until(tokio::time::sleep(SEARCH_LIMIT)));
+        let mut found = Found::default();
+        while let Some((reply, at)) = replies.next().await {
+            match reply {
+                Ok(reply) if reply.is_leader => return Found { leader: Some(Arc::clone(&asked[at])), ..found },
+                Ok(reply) => {
+                    found.reached += usize::from(at < candidates.replicas().len());
+                    self.add_addresses(&reply.catalog_addresses);
+                }
+                Err(error) => found.errors.push(error.message),
             }
         }
-        if members.len() > known {
-            self.set_members(members, true);
-        }
+        found
     }
 }
 
@@ -233,9 +253,4 @@ impl Member {
     pub fn at(address: String) -> Self {
         Self { worker: WorkerId::default(), address, zone: String::new() }
     }
-}
-
-/// Whether a call has not reached the node that it was meant for.
-fn is_unreachable(error: &Report) -> bool {
-    error.sqlstate == REFUSED || (error.retryable && error.sqlstate == SqlState::CONNECTION_FAILURE)
 }
