@@ -36,7 +36,7 @@ pub enum RpcError {
     /// The call may or may not have been carried out.
     #[error("connection to {peer} failed: {cause}")]
     ConnectionLost { peer: String, cause: String },
-    /// The call never left this node.
+    /// The call never left this node, or the other one has declined it.
     #[error("connection to {peer} failed: {cause}")]
     NotConnected { peer: String, cause: String },
     /// Another node has answered, and has carried out nothing.

@@ -1,32 +1,39 @@
 //! Calls between nodes over gRPC.
 //!
-//! One service with two methods carries everything: `Call` (one request, one answer) and `Stream` (one request, many answers). Requests are
+//! One service with two methods carries everything. `Calls` is a long-lived stream in both directions, one for each connection, that carries all
+//! calls with one answer: `frames` has its format, and `caller` and `callee` are its ends. `Stream` is one request with many answers. Requests are
 //! the enums in `calls`, answers are `envelope`s: a body, or the [`Report`](common::error::Report) of an error. A fragment's batches
 //! cross as an Arrow IPC stream (`batches`).
 //!
 //! Invariants:
 //! - A call is carried out only if its protocol version is compatible with that of the node that receives it, and its cluster and addressee are that node's.
+//! - A call that fails with a retryable error of the connection has not been carried out, and never will be.
 //! - HTTP/2 windows are the only backpressure. Each stream has its own small window and the connection's is as good as unlimited, so that a
 //!   reader who stops reading holds up no other call of its connection, and holds [`STREAM_WINDOW`] bytes at most.
-//! - Dropping a client's future or stream resets the HTTP/2 stream, which drops the server's future or stream.
+//! - Dropping a client's future or stream drops the server's.
 //! - No call has a deadline, since a wait for a lock may be long. A peer that is gone is found by pings on the connection.
 
 use std::error::Error;
 use std::time::Duration;
 
 mod batches;
+mod callee;
+mod caller;
 mod calls;
 mod client;
 mod connection;
 mod envelope;
+mod frames;
 #[doc(hidden)]
 pub mod fuzzing;
 mod membership;
+mod node;
 mod server;
 
 pub use client::{CoordinatorClient, GrpcTransport};
 pub use membership::Membership;
-pub use server::{Served, serve};
+pub use node::Served;
+pub use server::serve;
 
 /// The version of the messages; version 1 did not state its number.
 pub const PROTOCOL: u32 = 3;
@@ -41,11 +48,13 @@ pub const MESSAGE_MAX: usize = 256 << 20;
 const CHUNK_MAX: usize = 8 << 20;
 /// What a stream may have in flight, in bytes.
 pub const STREAM_WINDOW: u32 = 1 << 20;
+/// The same for a stream of calls, which all calls of a connection share.
+const CALLS_WINDOW: u32 = 4 << 20;
 /// HTTP/2's largest window.
 const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
-/// Calls in flight on one connection. Waits for locks are among them, and the commit that ends these must find a place.
+/// Calls, and streams, in flight on one connection. Waits for locks are among them, and the commit that ends these must find a place.
 const CALLS_MAX: u32 = 1 << 16;
-/// Cancelled calls that a server has not looked at yet; more of them close the connection.
+/// Cancelled streams that a server has not looked at yet; more of them close the connection.
 const CANCELLED_MAX: usize = 1 << 14;
 /// How long a connection may take to come about.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -60,8 +69,19 @@ const STOP_CLOSE: Duration = Duration::from_secs(1);
 
 /// The service's name, and its methods' paths.
 const SERVICE: &str = "partita.Node";
-const CALL_PATH: &str = "/partita.Node/Call";
+const CALLS_PATH: &str = "/partita.Node/Calls";
 const STREAM_PATH: &str = "/partita.Node/Stream";
+/// Where versions 1 and 2 send their calls, which are taken for greetings and refused.
+const OLD_CALL_PATH: &str = "/partita.Node/Call";
+
+/// Why this node does not work with one of that version. The text continues "the node at that address".
+fn incompatibility(theirs: u32) -> Option<String> {
+    (!COMPATIBLE.contains(&theirs)).then(|| format!("speaks protocol version {theirs}, this one version {PROTOCOL}"))
+}
+
+fn status_cause(status: &tonic::Status) -> String {
+    status.source().map_or_else(|| status.message().to_owned(), root_cause)
+}
 
 fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
     std::iter::successors(Some(error), |e: &&'a (dyn Error + 'static)| (*e).source())

@@ -20,6 +20,17 @@ pub(crate) enum Call {
     Coordinator { to: String, call: CoordinatorCall },
 }
 
+impl Call {
+    /// Whether it is a read that usually takes microseconds, and never waits without yielding its thread.
+    pub(crate) fn is_short(&self) -> bool {
+        matches!(
+            self,
+            Self::Worker { call: WorkerCall::Get { .. } | WorkerCall::Range { .. }, .. }
+                | Self::Catalog { call: CatalogCall::Timestamps { .. }, .. }
+        )
+    }
+}
+
 /// A request with many answers.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum StreamCall {

@@ -1,26 +1,25 @@
 //! The connections to one node: one for each [`Lane`], so that batches stand before no small answer, and nothing before a heartbeat.
 
-use common::ids::WorkerId;
-use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use common::error::Report;
-use serde::Serialize;
+use common::ids::WorkerId;
 use serde::de::DeserializeOwned;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
-use tonic::transport::Channel;
 use tonic::{Code, ConnectError, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use crate::error::{REFUSED, RpcError};
+use crate::grpc::caller::{Multiplexer, Unanswered};
 use crate::grpc::calls::{Call, StreamCall};
 use crate::grpc::envelope::Envelope;
 use crate::grpc::{
-    CALL_PATH, CALLS_MAX, COMPATIBLE, CONNECT_TIMEOUT, CONNECTION_WINDOW, KEPT_ERROR, MESSAGE_MAX, Membership, PING_INTERVAL, PING_TIMEOUT,
-    PROTOCOL, STREAM_PATH, STREAM_WINDOW, causes, root_cause,
+    CALLS_MAX, CALLS_WINDOW, CONNECT_TIMEOUT, CONNECTION_WINDOW, KEPT_ERROR, MESSAGE_MAX, Membership, PING_INTERVAL, PING_TIMEOUT,
+    STREAM_PATH, STREAM_WINDOW, causes, incompatibility, root_cause, status_cause,
 };
+use crate::identity::ClusterId;
 use crate::worker_api::Answer;
 
 /// Who is meant at an address, for messages.
@@ -48,9 +47,9 @@ pub(super) struct Connection {
     membership: Membership,
     /// Whether the node that answered last was not the one that was meant.
     met_stranger: Arc<AtomicBool>,
-    calls: Channel,
-    bulk: Channel,
-    raft: Channel,
+    calls: Arc<Multiplexer>,
+    bulk: Arc<Multiplexer>,
+    raft: Arc<Multiplexer>,
 }
 
 impl Connection {
@@ -64,15 +63,17 @@ impl Connection {
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true)
-            .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW);
+        let lane = |window: u32| {
+            Arc::new(Multiplexer::new(endpoint.clone().initial_stream_window_size(window).connect_lazy(), membership.clone()))
+        };
         Ok(Self {
             address: address.to_owned(),
             membership: membership.clone(),
             met_stranger: Arc::default(),
-            calls: endpoint.connect_lazy(),
-            bulk: endpoint.connect_lazy(),
-            raft: endpoint.connect_lazy(),
+            calls: lane(CALLS_WINDOW),
+            bulk: lane(STREAM_WINDOW),
+            raft: lane(CALLS_WINDOW),
         })
     }
 
@@ -83,15 +84,6 @@ impl Connection {
             Peer::Host => format!("the node at {}", self.address),
             Peer::Coordinator(name) => name.to_owned(),
         }
-    }
-
-    fn grpc(&self, lane: Lane) -> Grpc<Channel> {
-        let channel = match lane {
-            Lane::Calls => &self.calls,
-            Lane::Bulk => &self.bulk,
-            Lane::Raft => &self.raft,
-        };
-        Grpc::new(channel.clone()).max_decoding_message_size(MESSAGE_MAX).max_encoding_message_size(MESSAGE_MAX)
     }
 
     /// Carries a call out, and again when it has not left this node: a channel keeps the error of an attempt to connect whose caller has gone
@@ -105,32 +97,35 @@ impl Connection {
     }
 
     pub(super) async fn call<T: DeserializeOwned>(&self, peer: Peer<'_>, lane: Lane, call: &Call) -> Answer<T> {
-        let request = self.request(call)?;
-        let answer = Self::connected(|| async {
-            let mut grpc = self.grpc(lane);
-            grpc.ready().await.map_err(|e| self.unreachable(peer, &e))?;
-            let path = PathAndQuery::from_static(CALL_PATH);
-            let answer = Box::pin(grpc.unary(Request::new(request.clone()), path, ProstCodec::<Envelope, Envelope>::default())).await;
-            answer.map_err(|status| self.failed(peer, &status))
-        });
-        self.accept(peer, answer.await?.into_inner())?.open_value()
+        let request = Envelope::value(call)?.body;
+        let lane = match lane {
+            Lane::Calls => &self.calls,
+            Lane::Bulk => &self.bulk,
+            Lane::Raft => &self.raft,
+        };
+        let answer = Self::connected(|| async { lane.call(request.clone()).await.map_err(|why| self.unanswered(peer, why)) });
+        let (answer, cluster) = answer.await?;
+        self.accept(peer, cluster, answer.into_envelope())?.open_value()
     }
 
     pub(super) async fn stream(&self, peer: Peer<'_>, call: &StreamCall) -> Answer<Streaming<Envelope>> {
-        let request = self.request(call)?;
+        let request = Envelope::value(call)?.signed(self.membership.cluster());
         let answer = Self::connected(|| async {
-            let mut grpc = self.grpc(Lane::Bulk);
-            grpc.ready().await.map_err(|e| self.unreachable(peer, &e))?;
+            let mut grpc =
+                Grpc::new(self.bulk.channel().clone()).max_decoding_message_size(MESSAGE_MAX).max_encoding_message_size(MESSAGE_MAX);
+            grpc.ready().await.map_err(|error| self.unanswered(peer, Unanswered::NotCarriedOut(root_cause(&error))))?;
             let path = PathAndQuery::from_static(STREAM_PATH);
             let codec = ProstCodec::<Envelope, Envelope>::default();
             let answer = Box::pin(grpc.server_streaming(Request::new(request.clone()), path, codec)).await;
             answer.map_err(|status| self.failed(peer, &status))
         });
         let mut envelopes = answer.await?.into_inner();
-        match envelopes.message().await.map_err(|status| self.failed(peer, &status))? {
-            Some(first) => self.accept(peer, first)?.open()?,
-            None => return Err(RpcError::Decode("a stream without a beginning".to_owned()).into()),
-        };
+        let first = envelopes.message().await.map_err(|status| self.failed(peer, &status))?;
+        let first = first.ok_or_else(|| RpcError::Decode("a stream without a beginning".to_owned()))?;
+        if let Some(cause) = incompatibility(first.protocol()) {
+            return Err(self.unanswered(peer, Unanswered::Refused(cause)));
+        }
+        self.accept(peer, first.cluster(), first)?.open()?;
         Ok(envelopes)
     }
 
@@ -138,39 +133,29 @@ impl Connection {
         self.met_stranger.load(Ordering::Relaxed)
     }
 
-    fn request(&self, call: &impl Serialize) -> Answer<Envelope> {
-        Ok(Envelope::value(call)?.signed(self.membership.cluster()))
+    /// The answer of a node of that cluster, if it is the node that was meant.
+    fn accept(&self, peer: Peer<'_>, cluster: Option<ClusterId>, answer: Envelope) -> Answer<Envelope> {
+        let refusal = match cluster.map(|theirs| (theirs, self.membership.join(theirs))) {
+            Some((theirs, ours)) if theirs != ours => Some(format!("belongs to cluster {theirs}, this one to cluster {ours}")),
+            _ => answer.report().filter(|report| report.sqlstate == REFUSED).map(|report| report.message),
+        };
+        if let Some(cause) = refusal {
+            return Err(self.unanswered(peer, Unanswered::Refused(cause)));
+        }
+        self.met_stranger.store(false, Ordering::Relaxed);
+        Ok(answer)
     }
 
-    /// The first envelope of an answer, if it comes from the node that was meant.
-    fn accept(&self, peer: Peer<'_>, answer: Envelope) -> Answer<Envelope> {
-        let refusal = self.refusal(&answer);
-        self.met_stranger.store(refusal.is_some(), Ordering::Relaxed);
-        match refusal {
-            Some(cause) => Err(RpcError::Refused { peer: self.name(peer), cause }.into()),
-            None => Ok(answer),
-        }
-    }
-
-    fn refusal(&self, answer: &Envelope) -> Option<String> {
-        if !COMPATIBLE.contains(&answer.protocol()) {
-            return Some(format!(
-                "the node at {} speaks protocol version {}, this one version {PROTOCOL}",
-                self.address,
-                answer.protocol()
-            ));
-        }
-        if let Some(theirs) = answer.cluster() {
-            let ours = self.membership.join(theirs);
-            if ours != theirs {
-                return Some(format!("the node at {} belongs to cluster {theirs}, this one to cluster {ours}", self.address));
+    fn unanswered(&self, peer: Peer<'_>, why: Unanswered) -> Report {
+        let peer = self.name(peer);
+        match why {
+            Unanswered::NotCarriedOut(cause) => RpcError::NotConnected { peer, cause }.into(),
+            Unanswered::Lost(cause) => RpcError::ConnectionLost { peer, cause }.into(),
+            Unanswered::Refused(cause) => {
+                self.met_stranger.store(true, Ordering::Relaxed);
+                RpcError::Refused { peer, cause: format!("the node at {} {cause}", self.address) }.into()
             }
         }
-        answer.report().filter(|report| report.sqlstate == REFUSED).map(|report| format!("the node at {} {}", self.address, report.message))
-    }
-
-    fn unreachable(&self, peer: Peer<'_>, error: &(dyn Error + 'static)) -> Report {
-        RpcError::NotConnected { peer: self.name(peer), cause: root_cause(error) }.into()
     }
 
     pub(super) fn failed(&self, peer: Peer<'_>, status: &Status) -> Report {
@@ -182,12 +167,5 @@ impl Connection {
             Code::Unavailable if causes(status).any(|e| e.is::<ConnectError>()) => RpcError::NotConnected { peer, cause }.into(),
             _ => RpcError::ConnectionLost { peer, cause }.into(),
         }
-    }
-}
-
-fn status_cause(status: &Status) -> String {
-    match status.source() {
-        Some(source) => root_cause(source),
-        None => status.message().to_owned(),
     }
 }

@@ -1,4 +1,5 @@
-//! The one message of the wire: a serialised value, or the report of an error.
+//! A serialised value, or the report of an error. It is the protobuf message of the method `Stream`; in a stream of calls its body or its error
+//! crosses in frames.
 //!
 //! | protobuf field | content |
 //! | --- | --- |
@@ -18,7 +19,10 @@ use crate::grpc::{MESSAGE_MAX, PROTOCOL};
 use crate::identity::ClusterId;
 use crate::worker_api::Answer;
 
-/// What every protobuf message is.
+/// Most bodies fit into this many bytes.
+const BODY_CAPACITY: usize = 512;
+
+/// A request or an answer.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Envelope {
     /// What was asked or answered; its form depends on the method.
@@ -39,10 +43,14 @@ impl Envelope {
         Self { body, ..Self::default() }
     }
 
+    /// A serialised error as it is.
+    pub(crate) fn raw_error(error: Bytes) -> Self {
+        Self { error, ..Self::default() }
+    }
+
     /// With the sender's protocol version and cluster.
     pub(crate) fn signed(self, cluster: Option<ClusterId>) -> Self {
-        let cluster = cluster.map(|id| Bytes::copy_from_slice(&id.0.to_be_bytes())).unwrap_or_default();
-        Self { protocol: PROTOCOL, cluster, ..self }
+        Self { protocol: PROTOCOL, cluster: cluster_to_bytes(cluster), ..self }
     }
 
     /// The sender's protocol version.
@@ -52,12 +60,13 @@ impl Envelope {
 
     /// The sender's cluster.
     pub(crate) fn cluster(&self) -> Option<ClusterId> {
-        self.cluster.as_ref().try_into().ok().map(|bytes| ClusterId(u128::from_be_bytes(bytes)))
+        cluster_from_bytes(&self.cluster)
     }
 
     /// A serialised value.
     pub(crate) fn value<T: Serialize>(value: &T) -> Answer<Self> {
-        let body = rmp_serde::to_vec_named(value).map_err(|e| RpcError::Encode(e.to_string()))?;
+        let mut body = Vec::with_capacity(BODY_CAPACITY);
+        rmp_serde::encode::write_named(&mut body, value).map_err(|e| RpcError::Encode(e.to_string()))?;
         // The envelope itself takes a few bytes more.
         if body.len() > MESSAGE_MAX - 64 {
             return Err(RpcError::TooLarge { bytes: body.len(), max: MESSAGE_MAX }.into());
@@ -69,7 +78,7 @@ impl Envelope {
     pub(crate) fn error(report: &Report) -> Self {
         // A report is a few strings: it always serialises. Were it otherwise, the client would see the plain text of it.
         let error = rmp_serde::to_vec_named(report).unwrap_or_else(|_| report.message.clone().into_bytes());
-        Self { error: error.into(), ..Self::default() }
+        Self::raw_error(error.into())
     }
 
     /// An answer, whichever it is.
@@ -90,7 +99,19 @@ impl Envelope {
 
     /// The value, or the error that came instead.
     pub(crate) fn open_value<T: DeserializeOwned>(self) -> Answer<T> {
-        let body = self.open()?;
-        Ok(rmp_serde::from_slice(&body).map_err(|e| RpcError::Decode(e.to_string()))?)
+        decode(&self.open()?)
     }
+}
+
+/// The value in a body.
+pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> Answer<T> {
+    Ok(rmp_serde::from_slice(body).map_err(|e| RpcError::Decode(e.to_string()))?)
+}
+
+pub(super) fn cluster_to_bytes(cluster: Option<ClusterId>) -> Bytes {
+    cluster.map(|id| Bytes::copy_from_slice(&id.0.to_be_bytes())).unwrap_or_default()
+}
+
+pub(super) fn cluster_from_bytes(bytes: &[u8]) -> Option<ClusterId> {
+    bytes.try_into().ok().map(|bytes| ClusterId(u128::from_be_bytes(bytes)))
 }

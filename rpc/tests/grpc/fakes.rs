@@ -12,11 +12,12 @@ use arrow::datatypes::{DataType, Field, Schema};
 use async_trait::async_trait;
 use bytes::Bytes;
 use common::error::Report;
-use common::ids::{CatalogVersion, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
 use common::sqlstate::SqlState;
 use futures::{Stream, StreamExt, stream};
 use rpc::catalog_api::{CatalogApi, CatalogUpdate, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall, UpdateStream};
 use rpc::coordinator_api::{ActivityState, CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock};
+use rpc::host_api::Members;
 use rpc::identity::{CatalogPosition, ClusterId, RunId};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockOwner, LockTarget, LockWait, LockWaiter, WaitTicket};
 use rpc::worker_api::{
@@ -25,9 +26,15 @@ use rpc::worker_api::{
     StorageTask, UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 /// [`WorkerApi::vote_of`] this transaction never answers.
 pub(crate) const WAITS_FOREVER: u64 = 999;
+/// It panics for this one, is interrupted for the next, and waits for [`FakeWorker::release`] for the last two: without and with its thread.
+pub(crate) const PANICS: u64 = 998;
+pub(crate) const IS_INTERRUPTED: u64 = 997;
+pub(crate) const WAITS: u64 = 996;
+pub(crate) const BLOCKS: u64 = 995;
 pub(crate) const CLUSTER: ClusterId = ClusterId(u128::MAX - 1);
 const POSITION: CatalogPosition = CatalogPosition { run: RunId(1), version: CatalogVersion(8) };
 
@@ -106,7 +113,8 @@ pub(crate) struct FakeWorker {
     last: Mutex<String>,
     pub(crate) produced: Arc<AtomicUsize>,
     dropped: Arc<AtomicUsize>,
-    waiting: AtomicUsize,
+    pub(crate) waiting: AtomicUsize,
+    pub(crate) release: CancellationToken,
 }
 
 impl FakeWorker {
@@ -138,6 +146,10 @@ impl FakeWorker {
 impl WorkerApi for FakeWorker {
     async fn get(&self, request: GetRequest) -> Answer<Vec<Option<FoundRow>>> {
         self.note(&request);
+        // As `vote_of` does for the transaction of that number.
+        if request.relation != RelationId(8) {
+            self.vote_of(TransactionId(request.relation.0.into())).await?;
+        }
         let row = |key: &Bytes| Bytes::from([b"row of ", key.as_ref()].concat());
         Ok(request.keys.iter().map(|k| (k != "none").then(|| FoundRow { version: Timestamp(11), row: row(k) })).collect())
     }
@@ -249,6 +261,16 @@ impl WorkerApi for FakeWorker {
                 self.waiting.fetch_add(1, Ordering::SeqCst);
                 std::future::pending().await
             }
+            PANICS => panic!("a fault"),
+            IS_INTERRUPTED => common::interrupt::unwind(),
+            WAITS | BLOCKS => {
+                self.waiting.fetch_add(1, Ordering::SeqCst);
+                if transaction.0 == BLOCKS {
+                    common::tasks::block_here(|| futures::executor::block_on(self.release.cancelled()));
+                }
+                self.release.cancelled().await;
+                Ok(Vote::Forbidden)
+            }
             _ => Ok(Vote::Decided(Outcome::Aborted)),
         }
     }
@@ -309,7 +331,7 @@ impl Default for FakeCatalog {
 }
 
 impl FakeCatalog {
-    fn note(&self, what: String) {
+    pub(crate) fn note(&self, what: String) {
         self.seen.lock().unwrap().push(what);
     }
 }
@@ -332,9 +354,13 @@ impl CatalogApi for FakeCatalog {
         Ok(states.boxed())
     }
 
-    fn verify_position(&self, seen: CatalogPosition) -> Answer<()> {
-        self.note(format!("seen {}", seen.version));
+    async fn report_members(&self, group: GroupId, epoch: u64, members: Members) -> Answer<()> {
+        self.note(format!("members {group} {epoch} {:?}", members.version));
         Ok(())
+    }
+
+    async fn remove_worker(&self, worker: WorkerId) -> Answer<CatalogVersion> {
+        Ok(CatalogVersion(worker.0.into()))
     }
 
     async fn allocate_session_numbers(&self, count: u32) -> Answer<u64> {
@@ -374,8 +400,8 @@ impl CatalogApi for FakeCatalog {
         Ok(())
     }
 
-    async fn votes_decided(&self, worker: WorkerId, up_to: Timestamp) -> Answer<Vec<(WorkerId, Timestamp)>> {
-        Ok(vec![(worker, up_to), (WorkerId(1), Timestamp(2))])
+    async fn votes_decided(&self, group: GroupId, up_to: Timestamp) -> Answer<Vec<(GroupId, Timestamp)>> {
+        Ok(vec![(group, up_to), (GroupId(1), Timestamp(2))])
     }
 
     async fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answer<Timestamp> {

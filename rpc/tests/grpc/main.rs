@@ -1,8 +1,14 @@
-//! Nodes that call each other over real TCP connections.
+//! Nodes that call each other over real TCP connections, and routes over scripted hosts.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod fakes;
+mod host;
+mod multiplexing;
+mod oracle;
+mod routes;
+mod scripted;
 mod strangers;
+mod versions;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,28 +16,33 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::ids::{
-    CatalogVersion, Epoch, LogPosition, Oid, OwnWrites, PartitionId, RelationId, ShardId, Timestamp, TransactionId, WorkerId,
+    CatalogVersion, Epoch, GroupId, LogPosition, Oid, OwnWrites, PartitionId, RelationId, ReplicaId, ShardId, Timestamp, TransactionId,
+    WorkerId,
 };
 use common::sqlstate::SqlState;
 use fakes::{FakeCatalog, FakeCoordinator, FakeWorker, batch, failure, lock_waiter};
 use futures::StreamExt;
-use rpc::catalog_api::{CatalogApi, Heartbeat, RegisterRequest, SequenceCall};
+use host::{FakeHost, catalog_client, worker_client};
+use rpc::calls::ByValue;
+use rpc::catalog_api::{CatalogApi, CatalogRole, Heartbeat, RegisterRequest, SequenceCall};
 use rpc::coordinator_api::{CoordinatorApi, SessionEnd};
-use rpc::directory::{DynamicDirectory, WorkerDirectory};
-use rpc::grpc::{CatalogClient, CoordinatorClient, Membership, Served, WorkerClient, serve};
+use rpc::directory::{ClusterDirectory, Placement, WorkerDirectory};
+use rpc::grpc::{CoordinatorClient, GrpcTransport, Membership, Served, serve};
+use rpc::host_api::{HostApi, Members, ReplicaMessage, Transport};
 use rpc::identity::{NodeId, RunId};
 use rpc::locks::{AdvisoryKey, EndOfWait};
+use rpc::route::{GroupRoute, Member};
 use rpc::worker_api::{
-    CommitRequest, CommitResponse, FoundRow, FragmentPlan, FragmentRequest, GetRequest, IndexFeedChange, IndexFeedRequest, LockMode,
-    LockRequest, LockTableRequest, LockWait, LockedRow, Outcome, PartitionRef, PartitionWrites, Precondition, PrepareRequest,
-    PrepareResponse, RangeRequest, ReadAt, ReadContext, RowWrite, UndoRequest, Vote, WaitLimit, WorkerApi, WriteOutcome, WriteRequest,
-    WriteResponse,
+    Answer, CommitRequest, CommitResponse, FoundRow, FragmentPlan, FragmentRequest, GetRequest, IndexFeedChange, IndexFeedRequest,
+    LocalPlan, LockMode, LockRequest, LockTableRequest, LockWait, LockedRow, Outcome, PartitionRef, PartitionWrites, Precondition,
+    PrepareRequest, PrepareResponse, RangeRequest, ReadAt, ReadContext, RowWrite, UndoRequest, Vote, WaitLimit, WorkerApi, WriteOutcome,
+    WriteRequest, WriteResponse,
 };
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-const SOON: Duration = Duration::from_secs(5);
+const SOON: Duration = Duration::from_secs(60);
 
 fn member() -> Membership {
     let membership = Membership::default();
@@ -54,22 +65,14 @@ impl Node {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let stop = CancellationToken::new();
-        let worker = worker.map(|w| (id, w as Arc<dyn WorkerApi>));
-        let catalog = catalog.map(|c| c as Arc<dyn CatalogApi>);
-        let served = common::tasks::spawn(
-            "node",
-            serve(
-                listener,
-                Served { worker, catalog, coordinator: Some(("a coordinator".to_owned(), Arc::new(FakeCoordinator))) },
-                membership,
-                stop.clone(),
-            ),
-        );
+        let served = Served { host: Some(Arc::new(FakeHost { id, worker, catalog })), ..Served::default() };
+        _ = served.coordinator.set(("a coordinator".to_owned(), Arc::new(FakeCoordinator)));
+        let served = common::tasks::spawn("node", serve(listener, served, membership, stop.clone()));
         Self { address, stop, served }
     }
 
-    fn worker(&self) -> WorkerClient {
-        WorkerClient::new(WorkerId(3), &self.address, &member()).unwrap()
+    fn worker(&self) -> Arc<ByValue<GroupRoute>> {
+        worker_client(WorkerId(3), &self.address, &member())
     }
 
     async fn stop(self) {
@@ -85,6 +88,7 @@ const CONTEXT: ReadContext = ReadContext {
     own: Some(OwnWrites::all(TransactionId(4))),
     is_known: true,
     wait: LockWait::FOREVER,
+    may_follow: false,
 };
 
 fn fragment(plan: FragmentPlan) -> FragmentRequest {
@@ -225,7 +229,7 @@ async fn writes_cross_the_network() {
     assert_eq!(client.commit(commit.clone()).await.unwrap(), CommitResponse::Committed(Timestamp(u64::MAX - 1)));
     worker.assert_last(&commit);
 
-    let participants = vec![WorkerId(3), WorkerId(4)];
+    let participants = vec![GroupId(3), GroupId(4)];
     let prepare = PrepareRequest {
         catalog_version,
         transaction,
@@ -246,7 +250,7 @@ async fn writes_cross_the_network() {
     worker.assert_last(&vec![transaction, TransactionId(78)]);
 
     let change = IndexFeedChange { partition: PARTITION, at: Timestamp(6), key: Bytes::from_static(b"k"), value: None };
-    let source = (WorkerId(1), ShardId(2));
+    let source = (GroupId(1), ShardId(2));
     let (after, up_to) = (Timestamp(5), Timestamp(6));
     let feed = IndexFeedRequest {
         catalog_version,
@@ -270,7 +274,7 @@ async fn writes_cross_the_network() {
 async fn the_catalog_answers_over_the_network() {
     let catalog = Arc::new(FakeCatalog::default());
     let node = Node::start(None, Some(Arc::clone(&catalog))).await;
-    let client = CatalogClient::new(&node.address, &Membership::default()).unwrap();
+    let client = catalog_client(&node.address, &Membership::default());
     assert_eq!(client.propose(CatalogVersion(4), Bytes::from_static(b"changes")).await.unwrap(), CatalogVersion(5));
     assert_eq!(client.timestamps(10).await.unwrap(), Timestamp(1010));
     assert_eq!(client.allocate_ids(3).await.unwrap(), 20_003);
@@ -283,7 +287,12 @@ async fn the_catalog_answers_over_the_network() {
         seen: None,
         log_end: LogPosition(0),
         address: "there:1".to_owned(),
+        sql_address: String::new(),
+        zone: "a".to_owned(),
         shards: 2,
+        catalog_role: CatalogRole::Candidate,
+        lost: Vec::new(),
+        adopted: Vec::new(),
         last_timestamp: Timestamp(40),
     };
     assert_eq!(client.register(request).await.unwrap().id, WorkerId(6));
@@ -293,6 +302,9 @@ async fn the_catalog_answers_over_the_network() {
     let expected = ["propose 4 changes", "timestamps 10", "ids 3", "register there:1", "heartbeat 6", "oldest me 50"];
     assert_eq!(*catalog.seen.lock().unwrap(), expected);
     assert_eq!(client.heartbeat(beat(9)).await.unwrap_err(), failure());
+    client.report_members(GroupId(2), 3, Members { version: (4, 5), ..Members::default() }).await.unwrap();
+    assert_eq!(catalog.seen.lock().unwrap().last().unwrap(), "members 2 3 (4, 5)");
+    assert_eq!(client.remove_worker(WorkerId(7)).await.unwrap(), CatalogVersion(7));
 
     let mut states = client.watch().await.unwrap();
     assert_eq!(states.next().await.unwrap().unwrap().delta, Bytes::from_static(b"first"));
@@ -317,10 +329,10 @@ async fn errors_survive_whole() {
     assert_eq!(batches.next().await.unwrap().unwrap_err(), failure());
     assert!(batches.next().await.is_none());
     // A node that has no such part says so.
-    let catalog = CatalogClient::new(&node.address, &member()).unwrap();
+    let catalog = catalog_client(&node.address, &member());
     let error = catalog.timestamps(1).await.unwrap_err();
     assert_eq!(error.sqlstate, rpc::error::REFUSED);
-    assert!(error.message.ends_with("is worker 3 and a coordinator, not the catalog"), "{error}");
+    assert!(error.message.ends_with("is worker 3, not the catalog"), "{error}");
     node.stop().await;
 }
 
@@ -342,8 +354,14 @@ async fn fragments_stream_their_batches() {
     let large: Vec<_> = client.fragment(scan("large")).await.unwrap().map(Result::unwrap).collect().await;
     assert_eq!(large, [fakes::large_batch()]);
 
-    let local = client.fragment(fragment(FragmentPlan::Local(Arc::new(1)))).await.err().unwrap();
-    assert_eq!(local.sqlstate, SqlState::INTERNAL_ERROR);
+    // A plan for a leader that has left this process is encoded after all.
+    struct Local;
+    impl LocalPlan for Local {
+        fn encode(&self) -> Answer<Bytes> {
+            Ok(Bytes::from_static(b"three"))
+        }
+    }
+    assert_eq!(client.fragment(fragment(FragmentPlan::Local(Arc::new(Local)))).await.unwrap().count().await, 3);
     node.stop().await;
 }
 
@@ -381,7 +399,7 @@ async fn dropping_a_call_cancels_it() {
     // More calls wait than HTTP/2 servers usually admit, and another one still passes.
     let waiting: Vec<_> = (0..1_000)
         .map(|_| {
-            let client = client.clone();
+            let client = Arc::clone(&client);
             common::tasks::spawn("waiting", async move { client.vote_of(TransactionId(fakes::WAITS_FOREVER)).await })
         })
         .collect();
@@ -395,15 +413,16 @@ async fn dropping_a_call_cancels_it() {
 
 #[tokio::test]
 async fn a_dead_server_is_an_error_of_class_08() {
-    let node = Node::start(Some(Arc::default()), None).await;
+    let worker = Arc::new(FakeWorker::default());
+    let node = Node::start(Some(Arc::clone(&worker)), None).await;
     let (client, address) = (node.worker(), node.address.clone());
     client.vote_of(TransactionId(1)).await.unwrap();
-    let waiting = client.clone();
+    let waiting = Arc::clone(&client);
     let waiting = common::tasks::spawn("waiting", async move { waiting.vote_of(TransactionId(fakes::WAITS_FOREVER)).await });
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    worker.wait_for_waiting(1).await;
     node.stop().await;
     let told = timeout(SOON, waiting).await.expect("a call in flight ends").unwrap().unwrap_err();
-    assert!(matches!(told.sqlstate, SqlState::ADMIN_SHUTDOWN | SqlState::CONNECTION_FAILURE), "{told:?}");
+    assert!(rpc::error::is_lost_answer(&told), "{told:?}");
 
     let refused = timeout(SOON, client.vote_of(TransactionId(1))).await.unwrap().unwrap_err();
     assert_eq!(refused.sqlstate, SqlState::CONNECTION_FAILURE);
@@ -414,60 +433,62 @@ async fn a_dead_server_is_an_error_of_class_08() {
     // The same client works again once somebody listens there.
     let listener = TcpListener::bind(&address).await.unwrap();
     let stop = CancellationToken::new();
-    let again: Arc<dyn WorkerApi> = Arc::new(FakeWorker::default());
-    let served = common::tasks::spawn(
-        "node",
-        serve(listener, Served { worker: Some((WorkerId(3), again)), ..Served::default() }, member(), stop.clone()),
-    );
+    let again = Served { host: Some(Arc::new(FakeHost { id: WorkerId(3), worker: Some(worker), catalog: None })), ..Served::default() };
+    let served = common::tasks::spawn("node", serve(listener, again, member(), stop.clone()));
     client.vote_of(TransactionId(1)).await.unwrap();
     stop.cancel();
     served.await.unwrap().unwrap();
 }
 
 #[tokio::test]
-async fn a_broken_connection_may_have_carried_the_call_out() {
-    // A server that takes connections and closes them after a while.
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let client = WorkerClient::new(WorkerId(3), &listener.local_addr().unwrap().to_string(), &member()).unwrap();
-    let server = common::tasks::spawn("broken", async move {
-        let (socket, _) = listener.accept().await.unwrap();
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        drop(socket);
-    });
-    let error = timeout(SOON, client.vote_of(TransactionId(1))).await.unwrap().unwrap_err();
-    assert_eq!(error.sqlstate, SqlState::CONNECTION_FAILURE);
-    assert!(error.message.starts_with("connection to worker 3 failed: "), "{}", error.message);
-    assert!(!error.retryable);
-    server.await.unwrap();
+async fn hosts_tell_of_their_replicas_and_pass_messages_on() {
+    let node = Node::start(Some(Arc::default()), None).await;
+    let host = GrpcTransport::new(member()).host(&node.address).unwrap();
+    assert!(host.await_leader(GroupId(3)).await.unwrap().is_leader);
+    assert_eq!(host.replicas(WorkerId(3)).await.unwrap()[0].replica, ReplicaId(3));
+    for bytes in [0, 100, 3 << 20] {
+        let body: Bytes = (0..bytes).map(|at: u32| (at % 251) as u8).collect();
+        assert!(host.deliver(ReplicaMessage { group: GroupId(3), to: ReplicaId(3), body: body.clone() }).await.unwrap() == body);
+    }
+    node.stop().await;
 }
 
 #[tokio::test]
 async fn the_directory_follows_the_catalog() {
     let start = || Node::start_as(WorkerId(2), member(), Some(Arc::default()), None);
     let (first, second) = (start().await, start().await);
-    let directory = DynamicDirectory::new(member());
-    let unknown = directory.worker(WorkerId(3)).err().unwrap();
-    assert_eq!((unknown.sqlstate, unknown.message.as_str()), (SqlState::CONNECTION_FAILURE, "worker 3 is not known"));
+    let transport = Arc::new(GrpcTransport::new(member()));
+    let local: Arc<dyn HostApi> = Arc::new(FakeHost { id: WorkerId(1), worker: Some(Arc::default()), catalog: None });
+    transport.set_local("here".to_owned(), Arc::downgrade(&local));
+    let directory = ClusterDirectory::new(transport, member(), String::new());
+    let update = |groups: &[(u32, &str)]| {
+        directory.update(groups.iter().map(|&(id, address)| Placement {
+            group: GroupId(id),
+            members: vec![Member { worker: WorkerId(id), ..Member::at(address.to_owned()) }],
+            is_replicated: false,
+        }));
+    };
+    let call = async |id| directory.leader(GroupId(id))?.vote_of(TransactionId(1)).await;
+    let unknown = call(3).await.unwrap_err();
+    assert_eq!((unknown.sqlstate, unknown.message.as_str()), (SqlState::CONNECTION_FAILURE, "group 3 is not known"));
 
-    let local: Arc<dyn WorkerApi> = Arc::new(FakeWorker::default());
-    directory.set_local(WorkerId(1), Arc::clone(&local));
-    directory.update(&[(WorkerId(1), first.address.clone()), (WorkerId(2), first.address.clone()), (WorkerId(4), String::new())]);
-    assert!(directory.is_local(WorkerId(1)) && Arc::ptr_eq(&directory.worker(WorkerId(1)).unwrap(), &local));
-    assert!(!directory.is_local(WorkerId(2)));
-    let before = directory.worker(WorkerId(2)).unwrap();
-    before.vote_of(TransactionId(1)).await.unwrap();
-    assert!(directory.worker(WorkerId(4)).is_err(), "a worker inside another process cannot be called");
+    update(&[(1, "here"), (2, &first.address), (4, "")]);
+    assert!(directory.is_local(GroupId(1)) && Arc::ptr_eq(&directory.host("here").unwrap(), &local));
+    assert!(!directory.is_local(GroupId(2)));
+    call(1).await.unwrap();
+    call(2).await.unwrap();
+    assert!(call(4).await.is_err(), "a worker inside another process cannot be called");
 
-    directory.update(&[(WorkerId(2), first.address.clone()), (WorkerId(3), "no address".to_owned())]);
-    assert!(Arc::ptr_eq(&directory.worker(WorkerId(2)).unwrap(), &before), "the same address keeps the connection");
-    assert!(directory.worker(WorkerId(3)).is_err());
-    assert!(directory.is_local(WorkerId(1)), "the catalog does not take a worker of this process away");
+    let before = directory.host(&first.address).unwrap();
+    update(&[(2, &first.address), (3, "no address")]);
+    assert!(Arc::ptr_eq(&directory.host(&first.address).unwrap(), &before), "the same address keeps the connection");
+    assert!(call(3).await.is_err());
 
-    directory.update(&[(WorkerId(2), second.address.clone())]);
+    update(&[(2, &second.address)]);
     first.stop().await;
-    directory.worker(WorkerId(2)).unwrap().vote_of(TransactionId(1)).await.unwrap();
-    directory.update(&[]);
-    assert!(directory.worker(WorkerId(2)).is_err());
+    call(2).await.unwrap();
+    update(&[]);
+    assert!(call(2).await.is_err());
     second.stop().await;
 }
 

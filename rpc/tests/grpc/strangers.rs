@@ -3,27 +3,27 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use common::error::Report;
-use common::ids::{TransactionId, WorkerId};
+use common::ids::{GroupId, TransactionId, WorkerId};
 use proptest::prelude::*;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rpc::catalog_api::CatalogApi;
 use rpc::coordinator_api::CoordinatorApi;
 use rpc::error::REFUSED;
-use rpc::grpc::{CatalogClient, CoordinatorClient, Membership, WorkerClient};
+use rpc::grpc::{CoordinatorClient, Membership};
+use rpc::host_api::Addressee;
 use rpc::identity::ClusterId;
 use rpc::worker_api::WorkerApi;
-use tonic::codegen::http::uri::PathAndQuery;
 
 use crate::fakes::{CLUSTER, FakeCatalog};
+use crate::host::{catalog_client, worker_client};
+use crate::versions::{Frame, Packet, worker_request};
 use crate::{Node, member, scan};
 
 #[tokio::test]
 async fn a_call_for_another_node_is_refused() {
     let node = Node::start(Some(Arc::default()), None).await;
-    let client = WorkerClient::new(WorkerId(2), &node.address, &member()).unwrap();
-    let expected = format!("connection to worker 2 failed: the node at {} is worker 3 and a coordinator, not worker 2", node.address);
+    let client = worker_client(WorkerId(2), &node.address, &member());
+    let expected = format!("connection to worker 2 failed: the node at {} is worker 3, not worker 2", node.address);
     for error in [client.vote_of(TransactionId(1)).await.unwrap_err(), client.fragment(scan("three")).await.err().unwrap()] {
         assert_eq!((error.sqlstate, &error.message, error.retryable), (REFUSED, &expected, true));
     }
@@ -39,36 +39,35 @@ async fn a_node_joins_one_cluster_and_is_refused_by_all_others() {
     let node = Node::start(None, Some(Arc::clone(&catalog))).await;
     let stranger = Membership::default();
     stranger.join(ClusterId(1));
-    let error = CatalogClient::new(&node.address, &stranger).unwrap().timestamps(1).await.unwrap_err();
+    let error = catalog_client(&node.address, &stranger).timestamps(1).await.unwrap_err();
     assert!(error.message.ends_with(&format!("belongs to cluster {CLUSTER}, this one to cluster {}", ClusterId(1))), "{error}");
     assert!(catalog.seen.lock().unwrap().is_empty());
 
     let newcomer = Membership::default();
-    CatalogClient::new(&node.address, &newcomer).unwrap().timestamps(1).await.unwrap();
+    catalog_client(&node.address, &newcomer).timestamps(1).await.unwrap();
     assert_eq!(newcomer.cluster(), Some(CLUSTER));
     node.stop().await;
 }
 
-/// The envelope of protocol version 1.
-#[derive(Clone, PartialEq, prost::Message)]
-struct OldEnvelope {
-    #[prost(bytes = "bytes", tag = "1")]
-    body: Bytes,
-    #[prost(bytes = "bytes", tag = "2")]
-    error: Bytes,
-}
-
 #[tokio::test]
-async fn a_node_of_an_older_version_is_told_why_it_is_refused() {
-    let node = Node::start(None, Some(Arc::default())).await;
-    let channel = tonic::transport::Endpoint::from_shared(format!("http://{}", node.address)).unwrap().connect().await.unwrap();
-    let mut grpc = tonic::client::Grpc::new(channel);
-    grpc.ready().await.unwrap();
-    let request = tonic::Request::new(OldEnvelope { body: Bytes::from_static(b"\xa5Watch"), error: Bytes::new() });
-    let codec = tonic_prost::ProstCodec::<OldEnvelope, OldEnvelope>::default();
-    let answer = grpc.unary(request, PathAndQuery::from_static("/partita.Node/Call"), codec).await.unwrap().into_inner();
-    let error: Report = rmp_serde::from_slice(&answer.error).unwrap();
-    assert_eq!(error.message, "the called node speaks protocol version 2, not version 1");
+async fn either_end_may_join_its_cluster_after_the_stream_has_opened() {
+    let (caller, called) = (Membership::default(), Membership::default());
+    let node = Node::start_as(WorkerId(3), called.clone(), Some(Arc::default()), None).await;
+    let [client, early, foreign] = [caller.clone(), member(), Membership::default()].map(|membership| {
+        let client = worker_client(WorkerId(3), &node.address, &membership);
+        (async move || client.vote_of(TransactionId(1)).await, membership)
+    });
+    client.0().await.unwrap();
+    foreign.0().await.unwrap();
+    assert_eq!(early.0().await.unwrap_err().sqlstate, REFUSED);
+    called.join(CLUSTER);
+    early.0().await.unwrap();
+    caller.join(CLUSTER);
+    client.0().await.unwrap();
+    foreign.1.join(ClusterId(1));
+    assert_eq!(foreign.0().await.unwrap_err().sqlstate, REFUSED);
+    let outsider = worker_client(WorkerId(3), &node.address, &Membership::default());
+    assert_eq!(outsider.vote_of(TransactionId(1)).await.unwrap_err().sqlstate, REFUSED, "without a cluster, only the catalog answers");
     node.stop().await;
 }
 
@@ -93,7 +92,7 @@ async fn with_tls_only_holders_of_the_clusters_certificate_get_in() {
     membership.join(CLUSTER);
     let catalog = Arc::new(FakeCatalog::default());
     let node = Node::start_as(WorkerId(3), membership, None, Some(Arc::clone(&catalog))).await;
-    let call = async |membership: Membership| CatalogClient::new(&node.address, &membership).unwrap().timestamps(1).await;
+    let call = async |membership: Membership| catalog_client(&node.address, &membership).timestamps(1).await;
 
     assert!(call(Membership::default()).await.is_err(), "without TLS");
     assert!(call(Membership::with_tls(theirs.path()).unwrap()).await.is_err(), "of another cluster");
@@ -116,12 +115,15 @@ proptest! {
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
     ) {
         rpc::grpc::fuzzing::envelope(&noise);
-        let mut call = b"\x81\xa6Worker\x82\xa2to\x03\xa4call\x81\xa3Get".to_vec();
         let request = rpc::worker_api::GetRequest { context: crate::CONTEXT, relation: common::ids::RelationId(8), partition: crate::PARTITION, keys: vec![noise.into()] };
-        call.extend(rmp_serde::to_vec_named(&request).unwrap());
-        for (at, byte) in changes {
-            *at.get_mut(&mut call) = byte;
+        let call = worker_request(Addressee { worker: WorkerId(3), group: GroupId(3) }, rpc::calls::WorkerCall::Get { request });
+        let frames = (0..6).map(|kind| Frame { id: 1, kind: (kind + 3) % 6, data: call.clone() }).collect();
+        let packet = prost::Message::encode_to_vec(&Packet { frames, ..Packet::greeting(3) });
+        for mut bytes in [call.to_vec(), packet] {
+            for (at, byte) in &changes {
+                *at.get_mut(&mut bytes) = *byte;
+            }
+            rpc::grpc::fuzzing::envelope(&bytes);
         }
-        rpc::grpc::fuzzing::envelope(&call);
     }
 }

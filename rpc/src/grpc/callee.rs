@@ -1,0 +1,209 @@
+//! The called end of a stream of calls.
+//!
+//! The stream of answers reads the requests itself, so that a short read is answered without a change of task. Every other call, and a short read that
+//! has to wait, gets a task of its own. A short read can turn out slow, when its pages are on disk: then the next ones get tasks too.
+//!
+//! Requests are not read while the caller takes no answers. A caller has at most [`CALLS_MAX`] calls, which bounds the tasks and the outbox.
+
+use std::collections::HashMap;
+use std::panic::AssertUnwindSafe;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use bytes::Bytes;
+use common::error::Report;
+use common::sqlstate::SqlState;
+use futures::{FutureExt, Stream, StreamExt};
+use tokio::sync::mpsc;
+use tokio::task::AbortHandle;
+use tokio::time::Instant;
+use tokio_util::sync::WaitForCancellationFutureOwned;
+use tonic::{Status, Streaming};
+
+use crate::error::RpcError;
+use crate::grpc::calls::Call;
+use crate::grpc::envelope::{Envelope, decode};
+use crate::grpc::frames::{Inbox, Kind, Message, Outbox, Packet};
+use crate::grpc::node::Node;
+use crate::grpc::{CALLS_MAX, PROTOCOL};
+use crate::identity::ClusterId;
+
+/// A short read that takes longer has held up the other calls.
+const INLINE_TIME_MAX: Duration = Duration::from_micros(250);
+/// After that, short reads get tasks for this many times as long as it took.
+const INLINE_PAUSE_FACTOR: u32 = 50;
+/// Answers that wait to be put into the outbox; further tasks wait with theirs.
+const FINISHED_MAX: usize = 1_024;
+
+/// The answers to the requests of one stream. Dropping it cancels the running calls.
+pub(super) struct Answers {
+    node: Arc<Node>,
+    requests: Streaming<Packet>,
+    /// The caller's.
+    cluster: Option<ClusterId>,
+    phase: Phase,
+    inbox: Inbox,
+    outbox: Outbox,
+    running: HashMap<u64, AbortHandle>,
+    finish: mpsc::Sender<(u64, Envelope)>,
+    finished: mpsc::Receiver<(u64, Envelope)>,
+    stop: Pin<Box<WaitForCancellationFutureOwned>>,
+    /// When short reads may run in this task again.
+    inline_from: Instant,
+    /// Whether other tasks have been let run since the last packet.
+    has_yielded: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Greeting,
+    Open,
+    /// New calls are declined.
+    Stopping,
+    Ended,
+}
+
+impl Answers {
+    pub(super) fn new(node: Arc<Node>, requests: Streaming<Packet>) -> Self {
+        let (finish, finished) = mpsc::channel(FINISHED_MAX);
+        Self {
+            stop: Box::pin(node.stop.clone().cancelled_owned()),
+            node,
+            requests,
+            cluster: None,
+            phase: Phase::Greeting,
+            inbox: Inbox::default(),
+            outbox: Outbox::default(),
+            running: HashMap::new(),
+            finish,
+            finished,
+            inline_from: Instant::now(),
+            has_yielded: false,
+        }
+    }
+
+    fn greet(&mut self, greeting: &Packet) -> Packet {
+        let refusal = Node::require_protocol(greeting.protocol).err().map(|report| Envelope::error(&report).error);
+        self.phase = if refusal.is_some() { Phase::Ended } else { Phase::Open };
+        Packet::greeting(PROTOCOL, refusal.unwrap_or_default())
+    }
+
+    fn receive(&mut self, packet: Packet) -> Result<(), RpcError> {
+        self.cluster = self.cluster.or(packet.cluster());
+        for frame in packet.frames {
+            let Some(message) = self.inbox.receive(frame)? else { continue };
+            // Calls that were cancelled may still be here beside their successors.
+            let is_allowed = self.running.len() + self.outbox.len() < 2 * CALLS_MAX as usize && !self.running.contains_key(&message.id);
+            match message.kind {
+                Kind::Cancel => match self.running.remove(&message.id) {
+                    Some(task) => task.abort(),
+                    None => _ = self.outbox.withdraw(message.id),
+                },
+                Kind::Body if is_allowed && self.phase == Phase::Stopping => self.outbox.push(message.id, Kind::Declined, Bytes::new()),
+                Kind::Body if is_allowed => self.begin(message),
+                kind => return Err(RpcError::Decode(format!("an unexpected frame of kind {kind:?}"))),
+            }
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self, request: Message) {
+        let (id, node, cluster) = (request.id, Arc::clone(&self.node), self.cluster);
+        let began = Instant::now();
+        let Some(call) = request.small().map(decode::<Call>) else {
+            return self.spawn(id, caught(async move { node.call(cluster, request.into_envelope().open_value()).await }));
+        };
+        let is_inline = began >= self.inline_from && call.as_ref().is_ok_and(Call::is_short);
+        let mut answer = Box::pin(caught(async move { node.call(cluster, call).await }));
+        if !is_inline {
+            return self.spawn(id, answer);
+        }
+        // A call that has to wait is polled again by its task, and takes that one's waker.
+        match answer.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(answer) => self.outbox.push_answer(id, answer),
+            Poll::Pending => self.spawn(id, answer),
+        }
+        let took = began.elapsed();
+        if took > INLINE_TIME_MAX {
+            self.inline_from = began + took * INLINE_PAUSE_FACTOR;
+        }
+    }
+
+    fn spawn(&mut self, id: u64, answer: impl Future<Output = Envelope> + Send + 'static) {
+        let (node, finish) = (Arc::clone(&self.node), self.finish.clone());
+        let task = common::tasks::spawn("call", async move {
+            let answer = node.closed.run_until_cancelled(answer).await;
+            _ = finish.send((id, answer.unwrap_or_else(|| Envelope::error(&RpcError::Stopping.into())))).await;
+        });
+        self.running.insert(id, task.abort_handle());
+    }
+
+    /// Moves the answers of tasks to the outbox.
+    fn collect(&mut self, context: &mut Context<'_>) {
+        while let Poll::Ready(Some((id, answer))) = self.finished.poll_recv(context) {
+            if self.running.remove(&id).is_some() {
+                self.outbox.push_answer(id, answer);
+            }
+        }
+    }
+}
+
+impl Stream for Answers {
+    type Item = Result<Packet, Status>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let this = self.get_mut();
+        while this.phase != Phase::Ended {
+            if this.phase == Phase::Open && this.stop.as_mut().poll(context).is_ready() {
+                this.phase = Phase::Stopping;
+            }
+            let has_read = match this.requests.poll_next_unpin(context) {
+                Poll::Ready(Some(Ok(packet))) if this.phase == Phase::Greeting => return Poll::Ready(Some(Ok(this.greet(&packet)))),
+                Poll::Ready(Some(Ok(packet))) => match this.receive(packet) {
+                    Ok(()) => true,
+                    Err(error) => {
+                        this.phase = Phase::Ended;
+                        return Poll::Ready(Some(Err(Status::invalid_argument(error.to_string()))));
+                    }
+                },
+                // The caller is gone.
+                Poll::Ready(Some(Err(_)) | None) => break,
+                Poll::Pending => false,
+            };
+            let had_answers = !this.outbox.is_empty();
+            this.collect(context);
+            // Calls often end together, as those of one commit batch do, and the first wakes this task ahead of the others.
+            this.has_yielded = !(this.has_yielded || had_answers || this.outbox.is_empty() || this.running.is_empty());
+            if this.has_yielded {
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            if this.phase == Phase::Stopping && this.running.is_empty() && this.outbox.is_empty() {
+                this.phase = Phase::Ended;
+                this.outbox.push(0, Kind::End, Bytes::new());
+            }
+            if !this.outbox.is_empty() {
+                return Poll::Ready(Some(Ok(this.outbox.take(this.node.membership.cluster()))));
+            }
+            if !has_read {
+                return Poll::Pending;
+            }
+        }
+        this.phase = Phase::Ended;
+        Poll::Ready(None)
+    }
+}
+
+impl Drop for Answers {
+    fn drop(&mut self) {
+        self.running.values().for_each(AbortHandle::abort);
+    }
+}
+
+/// The answer of a call, even if it panics or is interrupted. Such a call may have taken effect, so its answer counts as lost.
+fn caught(answer: impl Future<Output = Envelope>) -> impl Future<Output = Envelope> {
+    let failed = |_| Envelope::error(&Report::new(SqlState::CONNECTION_FAILURE, "a call ended unexpectedly at the called node"));
+    AssertUnwindSafe(answer).catch_unwind().map(move |answer| answer.unwrap_or_else(failed))
+}

@@ -1,0 +1,92 @@
+//! A host around the fake worker and catalog, and clients of such a host.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use common::error::Report;
+use common::ids::{GroupId, ReplicaId, WorkerId};
+use rpc::calls::{ByValue, CatalogCall, CatalogReply, WorkerCall, WorkerReply};
+use rpc::catalog_api::{CatalogApi, UpdateStream};
+use rpc::error::RpcError;
+use rpc::grpc::{GrpcTransport, Membership};
+use rpc::host_api::{Addressee, CatalogContext, HostApi, LeaderReply, ReplicaMessage, ReplicaStatus};
+use rpc::route::{CatalogRoute, GroupRoute, Member};
+use rpc::worker_api::{Answer, BatchStream, FragmentRequest, WorkerApi};
+
+use crate::fakes::{FakeCatalog, FakeWorker};
+
+/// The route to a group whose only copy is at that address.
+pub(crate) fn worker_client(worker: WorkerId, address: &str, membership: &Membership) -> Arc<ByValue<GroupRoute>> {
+    let route = GroupRoute::new(GroupId::founded_by(worker), Arc::new(GrpcTransport::new(membership.clone())), String::new());
+    route.set_members(vec![Member { worker, ..Member::at(address.to_owned()) }], false);
+    Arc::new(ByValue(route))
+}
+
+/// Likewise for the catalog.
+pub(crate) fn catalog_client(address: &str, membership: &Membership) -> ByValue<CatalogRoute> {
+    ByValue(CatalogRoute::new(Arc::new(GrpcTransport::new(membership.clone())), vec![address.to_owned()]).unwrap())
+}
+
+pub(crate) struct FakeHost {
+    pub(crate) id: WorkerId,
+    pub(crate) worker: Option<Arc<FakeWorker>>,
+    pub(crate) catalog: Option<Arc<FakeCatalog>>,
+}
+
+impl std::fmt::Debug for FakeHost {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "worker {}", self.id)
+    }
+}
+
+impl FakeHost {
+    fn misaddressed(&self, meant: &str) -> Report {
+        RpcError::Misaddressed(format!("is {self:?}, not {meant}")).into()
+    }
+
+    fn worker(&self, to: Addressee) -> Answer<&FakeWorker> {
+        self.worker.as_deref().filter(|_| to.worker == self.id).ok_or_else(|| self.misaddressed(&format!("worker {}", to.worker)))
+    }
+
+    fn catalog(&self, context: CatalogContext) -> Answer<&FakeCatalog> {
+        let catalog = self.catalog.as_deref().ok_or_else(|| self.misaddressed("the catalog"))?;
+        if let Some(seen) = context.seen {
+            catalog.note(format!("seen {}", seen.version));
+        }
+        Ok(catalog)
+    }
+}
+
+#[async_trait]
+impl HostApi for FakeHost {
+    async fn call(&self, to: Addressee, call: WorkerCall) -> Answer<WorkerReply> {
+        call.run(self.worker(to)?).await
+    }
+
+    async fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answer<BatchStream> {
+        self.worker(to)?.fragment(request).await
+    }
+
+    async fn call_catalog(&self, context: CatalogContext, call: CatalogCall) -> Answer<CatalogReply> {
+        call.run(self.catalog(context)?).await
+    }
+
+    async fn watch_catalog(&self, context: CatalogContext) -> Answer<UpdateStream> {
+        self.catalog(context)?.watch().await
+    }
+
+    async fn await_leader(&self, group: GroupId) -> Answer<LeaderReply> {
+        let is_leader = if group == GroupId::CATALOG { self.catalog.is_some() } else { self.worker.is_some() };
+        Ok(LeaderReply { is_leader, ..LeaderReply::default() })
+    }
+
+    async fn replicas(&self, worker: WorkerId) -> Answer<Vec<ReplicaStatus>> {
+        let (group, replica) = (GroupId::founded_by(worker), ReplicaId(worker.0.into()));
+        Ok(vec![ReplicaStatus { group, replica, is_leader: true, has_data: true, closed: None, members: Vec::new(), problem: None }])
+    }
+
+    async fn deliver(&self, message: ReplicaMessage) -> Answer<Bytes> {
+        Ok(message.body)
+    }
+}
