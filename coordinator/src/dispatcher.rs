@@ -122,7 +122,9 @@ pub(crate) async fn execute(
     // A statement by itself that keeps a snapshot, or whose reads are validated, is a block of one statement.
     // So is one whose functions run statements of their own.
     let keeps_together = current.bound.calls_routines || session.settings.default_modes().isolation.keeps_snapshot();
-    let is_alone = kind.queries() && keeps_together && session.open_block(true);
+    let may_be_stale = kind.queries() && session.settings.read_staleness().is_some();
+    let is_stale_alone = may_be_stale && Box::pin(session.begin_stale_read(&current)).await;
+    let is_alone = is_stale_alone || (kind.queries() && keeps_together && session.open_block(true));
     let result = match read_only::check(session, &current.bound) {
         Ok(()) => run(session, &current, parameters, kind).await,
         Err(refused) => Err(refused),
@@ -134,6 +136,8 @@ pub(crate) async fn execute(
         }
         Ok(result) => {
             if session.temporary_work && !session.transaction.is_open() {
+                // The statement has committed, whatever becomes of these.
+                session.connected.effects.note();
                 Box::pin(ddl::run_on_commit_actions(session)).await?;
             }
             Ok(result)

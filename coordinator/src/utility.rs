@@ -230,7 +230,7 @@ fn show(session: &SessionState, prepared: &Arc<Prepared>, variable: &[Ident]) ->
             let row = |(name, value, description): (&str, String, &str)| {
                 vec![Datum::Text(name.to_owned()), Datum::Text(value), Datum::Text(description.to_owned())]
             };
-            session.settings.all().map(row).collect()
+            session.shown_settings().all().map(row).collect()
         }
         name => vec![vec![Datum::Text(session.show(name)?)]],
     };

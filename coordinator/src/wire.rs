@@ -7,7 +7,7 @@
 //!   [`messages`] and [`executor::transcoder`] convert texts from and to the client's encoding.
 //! - [`client`]: the loop: one message after the other. [`simple`], [`extended`]: the two ways of sending statements.
 //! - [`portal`]: a statement with its parameters, and its rows as far as they were sent. [`rows`]: values as DataRow.
-//! - [`copy`]: the data of COPY in both directions. [`guard`]: what ends a statement before its time.
+//! - [`copy`]: the data of COPY in both directions. [`guard`]: what ends a statement before its time. [`retry`]: running it again after a failover.
 //!
 //! Invariants: rows are encoded into one buffer that is flushed at [`connection::FLUSH_BYTES`], so a result of any size takes constant
 //! memory; a client that does not read stops its statement, and nothing else; garbage ends its own connection with 08P01.
@@ -22,6 +22,7 @@ mod guard;
 mod messages;
 mod policy;
 mod portal;
+mod retry;
 mod rows;
 mod scram;
 mod simple;

@@ -1,4 +1,4 @@
-//! What a serializable transaction has read, for its commit: see `group::txn::validation`.
+//! What a serializable transaction has read, for its commit: see `worker::txn::validation`.
 //!
 //! Reads are noted as the ranges of keys that are looked at, where they are sent to their owners. A range is noted before the answer is known, so a
 //! condition that finds nothing leaves a trace too.

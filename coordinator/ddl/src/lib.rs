@@ -9,7 +9,7 @@
 //! | `change/` | proposing catalog changes; ids, table locks and name locks |
 //! | `expression/` | defaults, index expressions and queries in their stored form |
 //! | `dependency/` | what depends on an object, and what CASCADE drops with it |
-//! | `sequence`, `trigger`, `comment` | sequences, triggers, COMMENT ON |
+//! | `sequence`, `trigger`, `comment`, `cluster_settings` | sequences, triggers, COMMENT ON, ALTER SYSTEM |
 //! | `definition/` | from a table or index as written to its catalog objects |
 //! | `role/`, `routine/` | roles, grants, owners and policies; functions, aggregates, operators and casts |
 //! | `index/` | CREATE INDEX, REINDEX |
@@ -37,6 +37,7 @@
 //!   docs/partitioning.md and docs/indexes.md list the parameters.
 
 mod change;
+mod cluster_settings;
 mod comment;
 mod database;
 mod definition;

@@ -17,6 +17,7 @@ use syntax::parse::ParsedStatement;
 use syntax::statement::maintenance::{MaintenanceStatement, TableColumns};
 
 use crate::change::transaction::refuse_in_block;
+use crate::cluster_settings;
 use crate::definition::ignored_options;
 use crate::index::reindex;
 use crate::lookup::columns::column_index;
@@ -38,6 +39,7 @@ pub async fn execute(session: &mut SessionState, parsed: &ParsedStatement) -> Re
         MaintenanceStatement::Cluster { table: None, .. } => refuse_in_block(session, "CLUSTER")?,
         MaintenanceStatement::Cluster { table: Some(table), index } => cluster(session, table, index.as_ref())?,
         MaintenanceStatement::Reindex { target, concurrently } => reindex::execute(session, target, *concurrently).await?,
+        MaintenanceStatement::AlterSystem(change) => cluster_settings::alter(session, change).await?,
         MaintenanceStatement::Checkpoint => {
             if !session.has_rights_of(CHECKPOINT) {
                 let message = "must be superuser or have privileges of pg_checkpoint to do CHECKPOINT";

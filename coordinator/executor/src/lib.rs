@@ -26,6 +26,7 @@ pub mod copy;
 pub mod cursors;
 pub mod execute;
 mod explain;
+pub mod footprint;
 pub mod hosts;
 pub mod inner_queries;
 pub mod locks;

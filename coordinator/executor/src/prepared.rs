@@ -18,6 +18,7 @@ use sqlparser::ast::Statement;
 use syntax::parse::ParsedStatement;
 
 use crate::constraints::foreign_keys;
+use crate::footprint::Footprint;
 use crate::point::PointPlan;
 use crate::point::range::RangeSelect;
 use crate::session::SessionState;
@@ -52,6 +53,7 @@ pub struct Binding {
     pub denied: Option<Box<Report>>,
     /// The optimised logical plan with its placeholders, made at first use.
     pub optimised: OnceLock<LogicalPlan>,
+    footprint: OnceLock<Footprint>,
     columns: Arc<[OutputColumn]>,
     settings_key: Arc<str>,
     /// The session's schema of temporary objects.
@@ -93,6 +95,7 @@ impl Binding {
             point,
             range,
             optimised: OnceLock::new(),
+            footprint: OnceLock::new(),
             columns,
             settings_key: Arc::clone(session.settings.binding_key()),
             temporary_schema: settings.temporary_schema,
@@ -132,11 +135,17 @@ impl Prepared {
             role: self.role,
             denied: None,
             optimised: OnceLock::new(),
+            footprint: OnceLock::from(Footprint::Other),
             columns: Arc::clone(&self.columns),
             settings_key: Arc::clone(&self.settings_key),
             temporary_schema: self.temporary_schema.clone(),
         };
         Self { view: Arc::clone(&self.view), binding: Arc::new(binding) }
+    }
+
+    /// What it needs of the cluster.
+    pub fn footprint(&self) -> Footprint {
+        *self.footprint.get_or_init(|| Footprint::of(&self.bound, self.view.state()))
     }
 
     /// The columns of its result; none for a statement that returns no rows.

@@ -1,23 +1,25 @@
 //! The entry point of kernels: visibility of objects, the functions of `call`, the functions that wait for other nodes, and user-defined ones.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use catalog::objects::privileges::Members;
 use catalog::objects::roles::SIGNAL_BACKEND;
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::Oid;
+use common::ids::{Oid, WorkerId};
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use functions::context::CatalogLookup;
 use rpc::coordinator_api::{SessionEnd, SessionInfo};
 use schema::built_in::{self, pg_type};
-use txn::coordinator::Coordinator;
+use txn::coordinator::{CATALOG_WAIT, Coordinator};
 use txn::exported_snapshots;
 
-use crate::call;
 use crate::context::SystemContext;
 use crate::rows::pg_catalog::locks;
+use crate::{call, health};
 
 #[async_trait]
 impl CatalogLookup for SystemContext {
@@ -52,6 +54,11 @@ impl CatalogLookup for SystemContext {
             }
             ("pg_cancel_backend", [Datum::Int4(pid)]) => self.end_session(coordinator, *pid, SessionEnd::Statement).await,
             ("pg_terminate_backend", [Datum::Int4(pid), ..]) => self.end_session(coordinator, *pid, SessionEnd::Connection).await,
+            ("partita.wait_healthy", [Datum::Interval(limit)]) => {
+                let limit = Duration::from_micros(u64::try_from(limit.total_micros().max(0)).unwrap_or(u64::MAX));
+                Ok(Datum::Bool(health::wait(coordinator, limit).await))
+            }
+            ("partita.remove_worker", [Datum::Int8(worker)]) => self.remove_worker(coordinator, *worker).await.map(|()| Datum::Null),
             _ => session.call(name, args, self.wait).await,
         }
     }
@@ -64,6 +71,18 @@ impl CatalogLookup for SystemContext {
 }
 
 impl SystemContext {
+    /// Declares a worker gone for good.
+    async fn remove_worker(&self, coordinator: &Coordinator, number: i64) -> Result<(), Report> {
+        if !self.catalog.is_superuser(self.settings.role) {
+            return Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, "must be superuser to remove a worker"));
+        }
+        coordinator.catch_up().await?;
+        let worker = u32::try_from(number).ok().map(WorkerId).filter(|id| coordinator.cache.current().worker(*id).is_some());
+        let worker = worker.ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, format!("worker {number} does not exist")))?;
+        let version = coordinator.catalog.remove_worker(worker).await?;
+        coordinator.cache.wait_for(version, CATALOG_WAIT).await.map(drop)
+    }
+
     /// Ends a session's statement, or the session, in the whole cluster.
     async fn end_session(&self, coordinator: &Coordinator, pid: i32, end: SessionEnd) -> Result<Datum, Report> {
         let sessions = coordinator.all_sessions().await;

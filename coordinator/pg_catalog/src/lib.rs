@@ -8,6 +8,7 @@
 //! - `rows`: one function for the rows of each relation, in one folder for each schema.
 //! - `definition_text`, `view_text`, `routine_text`, `partition_constraint` and `signatures`: objects as SQL text.
 //! - `context`: `SystemContext`, one statement's view of its session. `roles`: role names and access lists. `sizes`: partition sizes from the workers.
+//! - `health`: what is wrong with the cluster.
 //!
 //! Invariants:
 //!
@@ -19,6 +20,7 @@ mod call;
 mod catalog_lookup;
 mod context;
 mod definition_text;
+mod health;
 pub mod host;
 mod object_names;
 mod partition_constraint;

@@ -6,6 +6,7 @@ pub(crate) mod information_schema;
 pub(crate) mod partita;
 pub(crate) mod pg_catalog;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use catalog::state::CatalogState;
@@ -13,6 +14,7 @@ use common::datum::Datum;
 use common::ids::Oid;
 use futures::future::BoxFuture;
 use schema::built_in::objects;
+use txn::replicas::Survey;
 
 use crate::context::SystemContext;
 use crate::sizes::Sizes;
@@ -36,6 +38,23 @@ impl<'a> Reading<'a> {
     /// The session's database: the catalog of the information schema.
     fn database(&self) -> Datum {
         text(&*self.system.settings.database)
+    }
+
+    /// What the hosts say of their replicas, asked now.
+    async fn survey(self) -> Survey {
+        match &self.system.coordinator {
+            Some(coordinator) => coordinator.survey().await,
+            None => self.without_survey(),
+        }
+    }
+
+    /// As [`Self::survey`], as far as [`Survey::worker_of`] needs it: nobody is asked while each group has one copy.
+    async fn leaders(self) -> Survey {
+        if self.catalog.groups().any(|group| group.is_replicated) { self.survey().await } else { self.without_survey() }
+    }
+
+    fn without_survey(self) -> Survey {
+        Survey { state: Arc::clone(self.catalog), answers: HashMap::new() }
     }
 
     /// The sizes of all partitions, asked now.

@@ -61,8 +61,8 @@ impl Sizes {
             }
         }
         let answers = asked.into_iter().map(|(group, partitions)| async move {
-            let group = directory.leader(group).ok()?;
-            let sizes = tokio::time::timeout(ANSWER_WAIT, group.sizes(partitions.clone())).await.ok()?.ok()?;
+            let leader = directory.leader(group).ok()?;
+            let sizes = tokio::time::timeout(ANSWER_WAIT, leader.sizes(partitions.clone())).await.ok()?.ok()?;
             Some(partitions.into_iter().map(|(_, id)| id).zip(sizes).collect::<Vec<_>>())
         });
         Self(join_all(answers).await.into_iter().flatten().flatten().collect())
@@ -95,11 +95,11 @@ impl Sizes {
     }
 }
 
-/// How far the asynchronous indexes are, from all workers that answer.
+/// How far the asynchronous indexes are, from all leaders that answer.
 pub(super) async fn index_lags(state: &CatalogState, directory: &Arc<dyn WorkerDirectory>) -> Vec<IndexLag> {
     let answers = state.groups().map(|group| async move {
-        let group = directory.leader(group.id).ok()?;
-        tokio::time::timeout(ANSWER_WAIT, group.index_lag()).await.ok()?.ok()
+        let leader = directory.leader(group.id).ok()?;
+        tokio::time::timeout(ANSWER_WAIT, leader.index_lag()).await.ok()?.ok()
     });
     join_all(answers).await.into_iter().flatten().flatten().collect()
 }

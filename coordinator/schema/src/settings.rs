@@ -4,6 +4,7 @@
 //! words at SET; those without one are kept and shown, because drivers set them. A setting that concerns integrity or access
 //! has its effect, or refuses the values that would need one.
 
+pub mod cluster;
 mod registry;
 pub mod scope;
 mod values;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use catalog::objects::ClusterSettings;
 use catalog::objects::roles::FIRST_USER_OID;
 use catalog::state::CatalogState;
 use common::error::Report;
@@ -41,6 +43,9 @@ pub struct Settings {
     defaults: BTreeMap<String, String>,
     format: FormatSettings,
     freshness: FreshnessSetting,
+    read_staleness: Option<Duration>,
+    /// Only in a copy that is made to be shown.
+    cluster: Option<ClusterSettings>,
     search_path: Arc<[String]>,
     timeouts: Timeouts,
     default_modes: Modes,
@@ -127,6 +132,8 @@ impl Settings {
             defaults: BTreeMap::new(),
             format: FormatSettings::default(),
             freshness: FreshnessSetting::Strong,
+            read_staleness: None,
+            cluster: None,
             search_path: Arc::from([]),
             timeouts: Timeouts::default(),
             default_modes: Modes::default(),
@@ -188,6 +195,17 @@ impl Settings {
             FreshnessSetting::Within(duration) => IndexFreshness::Within(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)),
             FreshnessSetting::Any => IndexFreshness::Any,
         }
+    }
+
+    /// How old the snapshot of a read-only statement may be; `None` if it must be fresh.
+    pub fn read_staleness(&self) -> Option<Duration> {
+        self.read_staleness
+    }
+
+    /// The same, showing these values for the settings of the cluster.
+    #[must_use]
+    pub fn with_cluster(self, cluster: ClusterSettings) -> Self {
+        Self { cluster: Some(cluster), ..self }
     }
 
     /// A statement's text as the standard writes strings: without escapes, unless `standard_conforming_strings` is off.
@@ -306,6 +324,9 @@ impl Settings {
         }
         let known = definition(name);
         let key = known.map_or_else(|| name.to_ascii_lowercase(), |d| d.name.to_owned());
+        if let Some(shown) = self.cluster.as_ref().and_then(|cluster| cluster::shown(cluster, &key)) {
+            return Ok(shown);
+        }
         if let Some(value) = self.values.get(&key).or_else(|| self.defaults.get(&key)) {
             return Ok(value.clone());
         }
@@ -321,10 +342,11 @@ impl Settings {
     pub fn described(&self) -> impl Iterator<Item = DescribedSetting> + '_ {
         REGISTRY.iter().map(|d| {
             let plain = |shown: &str| without_unit(d, shown);
+            let value = self.show(d.name).unwrap_or_default();
             DescribedSetting {
                 name: d.name,
-                value: plain(&self.show(d.name).unwrap_or_default()),
-                reset: plain(self.defaults.get(d.name).unwrap_or(&d.default)),
+                value: plain(&value),
+                reset: plain(if cluster::has(d.name) { &value } else { self.defaults.get(d.name).unwrap_or(&d.default) }),
                 default: plain(&d.default),
                 unit: d.unit,
                 category: d.category,
@@ -362,6 +384,9 @@ impl Settings {
             return Err(unknown(name));
         };
         self.check_privilege(known)?;
+        if cluster::has(known.name) {
+            return Err(fixed(known).with_hint("Use ALTER SYSTEM to change it for the whole cluster."));
+        }
         if known.is_fixed() {
             // Setting it to what it is does no harm, and drivers do.
             return if value.eq_ignore_ascii_case(&self.show(known.name)?) { Ok(()) } else { Err(fixed(known)) };
@@ -462,6 +487,7 @@ impl Settings {
                 self.search_path = names.into_iter().map(|n| if n == "$user" { user.clone() } else { n }).collect();
             }
             "partita.index_freshness" => self.freshness = parse_freshness(value).ok_or_else(|| invalid(name, value))?,
+            "partita.read_staleness" => self.read_staleness = bound(value),
             "row_security" => self.row_security = value == "on",
             "array_nulls" => self.format.array_nulls = value == "on",
             "transform_null_equals" => self.null_equals = value == "on",
@@ -570,7 +596,7 @@ mod tests {
     fn the_registry_is_sorted_and_its_defaults_are_valid() {
         assert!(REGISTRY.windows(2).all(|w| w[0].name.to_ascii_lowercase() < w[1].name.to_ascii_lowercase()));
         let mut settings = Settings::new("u", "d");
-        for d in REGISTRY.iter() {
+        for d in REGISTRY.iter().filter(|d| !cluster::has(d.name)) {
             settings.set(d.name, &d.default).unwrap();
             assert_eq!(settings.show(d.name).unwrap(), d.default, "{}", d.name);
         }

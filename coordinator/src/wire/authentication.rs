@@ -12,12 +12,11 @@ use bytes::BytesMut;
 use catalog::objects::roles::{BOOTSTRAP, Role};
 use catalog::state::changes::RoleChange;
 use common::error::Report;
-use common::ids::CatalogVersion;
 use common::sqlstate::SqlState;
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::startup::Authentication;
 use schema::passwords::{self, ScramVerifier};
-use txn::coordinator::{CATALOG_WAIT, Coordinator};
+use txn::coordinator::Coordinator;
 
 use crate::wire::connection::{Connection, ConnectionError};
 use crate::wire::policy::{Attempt, Certificate, Method, Policy};
@@ -195,13 +194,7 @@ async fn learn_newest_roles(coordinator: &Coordinator) {
     if coordinator.options.address.is_empty() {
         return;
     }
-    let learning = async {
-        // An empty proposal returns the newest version.
-        let newest = coordinator.catalog.propose(CatalogVersion(u64::MAX), catalog::state::changes::serialize(&[])).await?;
-        coordinator.cache.wait_for(newest, CATALOG_WAIT).await?;
-        Ok::<(), Report>(())
-    };
-    if !matches!(tokio::time::timeout(NEWEST_ROLES_WAIT, learning).await, Ok(Ok(()))) {
+    if !matches!(tokio::time::timeout(NEWEST_ROLES_WAIT, coordinator.catch_up()).await, Ok(Ok(()))) {
         tracing::debug!("the catalog does not answer: a login goes by the roles as they were last known");
     }
 }

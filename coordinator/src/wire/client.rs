@@ -230,7 +230,7 @@ impl Client {
     }
 
     /// Commits or rolls back an implicit block. Its deferred triggers can be interrupted like a statement.
-    async fn end_implicit_block(&mut self, succeeded: bool) -> Result<(), Report> {
+    pub(super) async fn end_implicit_block(&mut self, succeeded: bool) -> Result<(), Report> {
         if !succeeded {
             return end_implicit(&mut self.session, succeeded).await;
         }

@@ -69,6 +69,13 @@ pub(super) fn is_wanted(severity: Severity, client_min_messages: &str) -> bool {
     severity >= least
 }
 
+/// A place in a connection's output.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct OutputMark {
+    flushes: u64,
+    length: usize,
+}
+
 /// A client's socket.
 #[derive(Debug)]
 pub(super) struct Connection {
@@ -84,6 +91,8 @@ pub(super) struct Connection {
     unfinished: Option<usize>,
     /// So much of the output has been sent.
     sent: usize,
+    /// How often sending has begun.
+    flushes: u64,
     scratch: BytesMut,
     decoding: DecodeContext,
     /// The client expects an answer: flush before waiting for its next message.
@@ -105,6 +114,7 @@ impl Connection {
             output: Vec::new(),
             unfinished: None,
             sent: 0,
+            flushes: 0,
             scratch: BytesMut::new(),
             decoding,
             flush_due: false,
@@ -322,6 +332,22 @@ impl Connection {
         }
     }
 
+    /// The end of the output.
+    pub(super) fn mark(&self) -> OutputMark {
+        OutputMark { flushes: self.flushes, length: self.output.len() }
+    }
+
+    /// Whether the client can have seen nothing that was added since.
+    pub(super) fn is_unsent_since(&self, mark: OutputMark) -> bool {
+        self.flushes == mark.flushes
+    }
+
+    /// Takes back what was added since, which must be unsent.
+    pub(super) fn take_back(&mut self, mark: OutputMark) {
+        debug_assert!(self.is_unsent_since(mark));
+        self.output.truncate(mark.length);
+    }
+
     /// Bytes that wait to be sent.
     pub(super) fn pending(&self) -> usize {
         self.output.len()
@@ -334,6 +360,7 @@ impl Connection {
 
     /// Sends the output. May be dropped and called again.
     pub(super) async fn flush(&mut self) -> io::Result<()> {
+        self.flushes += 1;
         while self.sent < self.output.len() {
             match self.stream.write(&self.output[self.sent..]).await? {
                 0 => return Err(io::ErrorKind::WriteZero.into()),

@@ -26,6 +26,7 @@ use crate::utility;
 use crate::wire::client::Client;
 use crate::wire::guard::Failure;
 use crate::wire::portal::{Formats, Portal, describe};
+use crate::wire::retry::Request;
 
 /// Portals that a client may have open.
 const PORTALS_MAX: usize = 1_000;
@@ -170,11 +171,8 @@ impl Client {
             return self.run_cursor(&cursor, max_rows).await;
         }
         let mut portal = self.portals.remove(&name).ok_or_else(|| no_portal(&name))?;
-        // What is sent before the same Sync commits together; a statement that a Sync follows at once needs no block for that.
-        if !self.connection.next_is(SYNC) {
-            self.session.open_block(true);
-        }
-        let result = Box::pin(self.run_portal(&mut portal, max_rows)).await;
+        let request = Request::Extended { max_rows, is_last: self.connection.next_is(SYNC) };
+        let result = Box::pin(self.answer(&mut portal, request)).await;
         if result.is_ok() {
             self.portals.insert(name, portal);
         }

@@ -144,6 +144,12 @@ impl Guard {
         Self { limits, writes, coordinator: Arc::clone(&session.coordinator), session: session.connected.pid, steps: Mutex::default() }
     }
 
+    /// The same limits, for one attempt at the statement.
+    pub(super) fn again(&self) -> Self {
+        let (limits, coordinator) = (Arc::clone(&self.limits), Arc::clone(&self.coordinator));
+        Self { limits, writes: self.writes, coordinator, session: self.session, steps: Mutex::default() }
+    }
+
     /// The same limits, once it is known whether the statement writes.
     pub(super) fn writing(self, writes: bool) -> Self {
         Self { writes, ..self }

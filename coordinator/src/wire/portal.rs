@@ -77,6 +77,21 @@ impl Portal {
         Self { guard: Some(guard), ..self }
     }
 
+    /// The limits that it was put under.
+    pub(super) fn take_guard(&mut self) -> Option<Guard> {
+        self.guard.take()
+    }
+
+    /// The values of its parameters, until it is started.
+    pub(super) fn parameters(&self) -> Option<&[Datum]> {
+        if let State::Ready(parameters) = &self.state { Some(parameters) } else { None }
+    }
+
+    /// Whether all of its result has been given out.
+    pub(super) fn is_done(&self) -> bool {
+        matches!(self.state, State::Done { .. })
+    }
+
     /// The columns of the result that was started, if it has rows.
     pub(super) fn row_columns(&self) -> Option<&Arc<[OutputColumn]>> {
         match &self.state {

@@ -13,7 +13,8 @@ use pgwire::messages::response::EmptyQueryResponse;
 use crate::wire::client::Client;
 use crate::wire::connection::ConnectionError;
 use crate::wire::guard::{Failure, Guard, without_panic};
-use crate::wire::portal::{Formats, Portal, describe};
+use crate::wire::portal::{Formats, Portal};
+use crate::wire::retry::Request;
 
 impl Client {
     /// Runs a text of statements. Several commit together, unless they say otherwise.
@@ -65,12 +66,7 @@ impl Client {
         // Rows of a binary cursor are binary here too.
         let fetched = statements::fetched(&self.session, &prepared).filter(|cursor| cursor.is_binary);
         let formats = fetched.map(|cursor| Formats::of_cursor(&cursor)).unwrap_or_default();
-        let mut portal = Portal::new(prepared, parameters, formats.clone()).under(guard);
-        self.start_portal(&mut portal, 0).await?;
-        if let Some(columns) = portal.row_columns() {
-            describe(&mut self.connection, columns, &formats)?;
-        }
-        self.run_portal(&mut portal, 0).await?;
-        Ok(())
+        let mut portal = Portal::new(prepared, parameters, formats).under(guard);
+        self.answer(&mut portal, Request::Simple).await
     }
 }

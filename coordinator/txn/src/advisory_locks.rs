@@ -3,10 +3,10 @@
 //! The session counts: how often it has taken a key in a mode, for itself or until its transaction ends. The first time goes to the worker that
 //! keeps the lock, the last time to let go goes there too, and nothing in between.
 //!
-//! All advisory locks of a cluster are kept by the worker with the lowest id, so that no coordinator looks for one elsewhere and a new worker moves
-//! none. They go with the session; when its coordinator dies, the worker forgets them after some seconds.
+//! All advisory locks of a cluster are kept by the leader of the group with the lowest id, so that no coordinator looks for one elsewhere and a new worker
+//! moves none. They go with the session; when its coordinator dies, the worker forgets them after some seconds.
 //!
-//! No session goes on without a lock that it has taken. A keeper that restarts collects the locks from the coordinators ([`AdvisorySessions::collect`]), and a
+//! No session goes on without a lock that it has taken. A new or restarted keeper collects the locks from the coordinators ([`AdvisorySessions::collect`]), and a
 //! holder is ended when the keeper has not confirmed it for [`LEASE`], which is before the keeper forgets it.
 
 use std::collections::HashMap;
@@ -25,6 +25,7 @@ use rpc::worker_api::WorkerApi;
 use tokio_util::sync::CancellationToken;
 
 use crate::coordinator::{ConnectedSession, Coordinator};
+use crate::effects::Effects;
 
 /// How often the keeper of advisory locks hears of the sessions that have some.
 const KEEP_SESSIONS: Duration = Duration::from_secs(1);
@@ -110,6 +111,7 @@ pub struct SessionLocks {
     database: Oid,
     /// Ends the session.
     connection: CancellationToken,
+    effects: Effects,
     /// When the keeper last knew of the locks, by the monotonic clock.
     confirmed: Mutex<Duration>,
     taken: Mutex<HashMap<AdvisoryKey, Taken>>,
@@ -140,6 +142,7 @@ impl SessionLocks {
         Arc::new_cyclic(|this| Self {
             this: Weak::clone(this),
             connection: connected.connection.clone(),
+            effects: connected.effects.clone(),
             confirmed: Mutex::default(),
             coordinator: Arc::clone(coordinator),
             session: connected.pid,
@@ -205,6 +208,8 @@ impl SessionLocks {
         *counts.of(asked.mode) += 1;
         if asked.for_transaction {
             self.of_transaction.lock().taken.push((key, asked.mode));
+        } else {
+            self.effects.note();
         }
         Ok(true)
     }
@@ -220,6 +225,7 @@ impl SessionLocks {
             };
             let before = taken.mode();
             *taken.by_session.of(mode) -= 1;
+            self.effects.note();
             let after = taken.mode();
             if after.is_none() {
                 all.remove(&key);
@@ -316,8 +322,8 @@ impl Drop for Unsure<'_> {
         let (coordinator, session, key) = (Arc::clone(&self.locks.coordinator), self.locks.session, self.key);
         let keep = self.locks.taken.lock().get(&key).and_then(Taken::mode);
         common::tasks::spawn("advisory_unlock", async move {
-            if let Ok(group) = keeper(&coordinator)
-                && let Err(error) = group.advisory_unlock(session, key, keep).await
+            if let Ok(leader) = keeper(&coordinator)
+                && let Err(error) = leader.advisory_unlock(session, key, keep).await
             {
                 tracing::debug!(%error, "an advisory lock may be held for nothing until its session ends");
             }
@@ -332,8 +338,8 @@ impl Drop for SessionLocks {
         }
         let (coordinator, session) = (Arc::clone(&self.coordinator), self.session);
         common::tasks::spawn("end_session", async move {
-            if let Ok(group) = keeper(&coordinator)
-                && let Err(error) = group.end_session(session).await
+            if let Ok(leader) = keeper(&coordinator)
+                && let Err(error) = leader.end_session(session).await
             {
                 tracing::debug!(%error, "a session's advisory locks stay until the worker forgets it");
             }
@@ -383,7 +389,7 @@ pub(crate) fn keeper(coordinator: &Coordinator) -> Result<Arc<dyn WorkerApi>, Re
     coordinator.leader(keeper_id(coordinator)?)
 }
 
-/// Its id.
+/// The group that it leads.
 pub fn keeper_id(coordinator: &Coordinator) -> Result<GroupId, Report> {
     let first = coordinator.state().groups().map(|group| group.id).min();
     first.ok_or_else(|| Report::new(SqlState::CONNECTION_FAILURE, "there is no worker to keep the lock"))

@@ -23,11 +23,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::advisory_locks::AdvisorySessions;
 use crate::databases::{OpenDatabase, OpenDatabases};
+use crate::effects::Effects;
 use crate::keep_alive::LiveTransactions;
 use crate::notifications::Notifications;
 use crate::pending_notifications::Listening;
 use crate::sequences::Sequences;
 use crate::snapshots::{Snapshot, Snapshots};
+use crate::stale_reads::StaleReads;
+use crate::transaction::StatementIds;
 
 /// How a coordinator runs.
 #[derive(Clone, Debug)]
@@ -69,6 +72,7 @@ pub struct ConnectedSession {
     pub tls: OnceLock<SessionTls>,
     /// Snapshots exported by the open transaction, with their identifiers.
     pub exported_snapshots: Mutex<Vec<(String, Arc<Snapshot>)>>,
+    pub effects: Effects,
 }
 
 impl ConnectedSession {
@@ -132,6 +136,8 @@ pub struct Coordinator {
     pub system_catalog: &'static dyn SystemCatalog,
     pub transactions: LiveTransactions,
     pub snapshots: Arc<Snapshots>,
+    pub(crate) stale_reads: StaleReads,
+    pub(crate) statement_ids: StatementIds,
     pub planner: Planner,
     pub sequences: Sequences,
     /// When it began, in microseconds since 1970 UTC.
@@ -162,6 +168,8 @@ impl Coordinator {
     ) -> Result<Arc<Self>, Report> {
         let public = cache.current().public();
         let planner = Planner::new()?;
+        let stale_reads = StaleReads::default();
+        stale_reads.schema_changed_by(&public);
         Ok(Arc::new(Self {
             options,
             started_micros: clock.unix_micros(),
@@ -173,6 +181,8 @@ impl Coordinator {
             system_catalog,
             transactions: LiveTransactions::default(),
             snapshots: Arc::default(),
+            stale_reads,
+            statement_ids: StatementIds::default(),
             planner,
             sequences: Sequences::default(),
             schema_changes: Mutex::default(),
@@ -192,6 +202,7 @@ impl Coordinator {
         if public.version() == current.version() {
             return public;
         }
+        self.stale_reads.schema_changed_by(&current);
         let public = current.public_after(&public);
         self.public.store(Arc::clone(&public));
         public
@@ -214,6 +225,32 @@ impl Coordinator {
         Ok(version)
     }
 
+    /// Waits until this coordinator sees every change that the catalog has made so far.
+    pub async fn catch_up(&self) -> Result<(), Report> {
+        // An empty proposal answers the newest version.
+        self.propose(CatalogVersion(u64::MAX), &[]).await.map(drop)
+    }
+
+    /// Waits until a proposal on `base` that has failed with a `retryable` error is worth making again. A replicated catalog that cannot be reached has been
+    /// waited for already, and the error says why.
+    pub async fn await_next_version(&self, base: CatalogVersion, failure: Report) -> Result<(), Report> {
+        let is_replicated = self.cache.current().group(GroupId::CATALOG).is_some_and(|group| group.is_replicated);
+        if is_replicated && failure.sqlstate == SqlState::CONNECTION_FAILURE {
+            return Err(failure);
+        }
+        self.cache.wait_for(CatalogVersion(base.0 + 1), CATALOG_WAIT).await.map(drop)
+    }
+
+    /// Reserves session numbers before they run out, so that clients can connect while the catalog has no leader.
+    pub(crate) async fn stock_pids(&self) -> Result<(), Report> {
+        let is_low = self.pids.try_lock().is_ok_and(|pids| pids.end - pids.start < u64::from(PIDS_AT_ONCE / 2));
+        if is_low {
+            let first = self.catalog.allocate_session_numbers(PIDS_AT_ONCE).await?;
+            *self.pids.lock().await = first..first + u64::from(PIDS_AT_ONCE);
+        }
+        Ok(())
+    }
+
     /// A number for a session that no other session of the cluster has.
     pub async fn next_pid(&self) -> Result<i32, Report> {
         let mut pids = self.pids.lock().await;
@@ -234,20 +271,20 @@ impl Coordinator {
     /// Ends the waits for locks of a session whose statement is to end.
     pub async fn cancel_waits(&self, session: i32) {
         let state = self.state();
-        let calls = state.groups().filter_map(|group| self.leader(group.id).ok()).map(|api| async move {
-            if let Err(error) = api.cancel_waits(session).await {
+        let calls = state.groups().filter_map(|group| self.leader(group.id).ok()).map(|leader| async move {
+            if let Err(error) = leader.cancel_waits(session).await {
                 tracing::debug!(%error, "a wait could not be ended");
             }
         });
         futures::future::join_all(calls).await;
     }
 
-    /// CHECKPOINT: every worker flushes its memtables.
+    /// CHECKPOINT: every group's leader flushes its memtables.
     pub async fn checkpoint_storage(&self) -> Result<(), Report> {
         self.maintain(StorageTask::Checkpoint).await
     }
 
-    /// VACUUM FULL: every worker returns the disk space of what was deleted until now.
+    /// VACUUM FULL: every group's leader returns the disk space of what was deleted until now.
     pub async fn compact_storage(&self) -> Result<(), Report> {
         self.maintain(StorageTask::Compact(self.timestamp().await?)).await
     }
@@ -288,6 +325,7 @@ impl Coordinator {
             started_micros: now,
             tls: OnceLock::new(),
             exported_snapshots: Mutex::default(),
+            effects: Effects::default(),
             activity: Mutex::new(Activity {
                 state: ActivityState::Idle,
                 query: "".into(),

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use rpc::coordinator_api::{CoordinatorApi, SessionInfo};
 use schema::schema_view::SchemaView;
 
-use crate::coordinator::{CATALOG_WAIT, Coordinator};
+use crate::coordinator::Coordinator;
 
 /// How long a client waits for the outcome of a DROP DATABASE.
 const DROP_WAIT: Duration = Duration::from_secs(10);
@@ -91,9 +91,8 @@ impl Coordinator {
     pub async fn await_database(&self, name: &str) -> Result<(), Report> {
         let is_known = |state: &CatalogState| state.database_named(name).is_some();
         if !is_known(&self.cache.current()) {
-            // Another coordinator may just have made it: an empty proposal answers the newest version.
-            let newest = self.catalog.propose(CatalogVersion(u64::MAX), catalog::state::changes::serialize(&[])).await?;
-            self.cache.wait_for(newest, CATALOG_WAIT).await?;
+            // Another coordinator may just have made it.
+            self.catch_up().await?;
         }
         let mut versions = self.cache.subscribe();
         let is_settled = |_: &CatalogVersion| {

@@ -45,9 +45,9 @@ pub async fn keep_transactions_alive(coordinator: Arc<Coordinator>, stop: tokio_
             () = tokio::time::sleep(KEEP_ALIVE) => {}
         }
         let calls = coordinator.transactions.by_group().into_iter().map(|(group, transactions)| {
-            let api = coordinator.leader(group);
+            let leader = coordinator.leader(group);
             // One that does not answer keeps no other from hearing.
-            async move { tokio::time::timeout(KEEP_ALIVE, async { api?.keep_alive(transactions).await }).await }
+            async move { tokio::time::timeout(KEEP_ALIVE, async { leader?.keep_alive(transactions).await }).await }
         });
         for answer in join_all(calls).await {
             if !matches!(answer, Ok(Ok(()))) {

@@ -1,16 +1,18 @@
 //! The coordinator's side of transactions, and the state that its sessions share. This crate runs no statements.
 //!
 //! - [`coordinator`]: what all sessions of a node share. Start here. [`peers`] reaches the other coordinators, and [`databases`] tracks who is connected where.
-//! - [`transaction`]: the work at the workers under one id, and its commit. [`transaction_block`]: BEGIN … COMMIT and savepoints. [`deferred`]: checks and
+//! - [`transaction`]: the work at the groups under one id, and its commit. [`transaction_block`]: BEGIN … COMMIT and savepoints. [`deferred`]: checks and
 //!   triggers that wait for the commit. [`commit_phase`]: when a statement cannot be cancelled. [`keep_alive`]: heartbeats to participants.
 //! - [`snapshots`], [`exported_snapshots`] and [`transaction_numbers`]: the snapshots in use, `pg_export_snapshot`, and `pg_xact_status`.
+//! - [`replicas`]: who leads each group, and how far its copies are. `stale_reads`: a snapshot that followers can serve. [`effects`]: whether a statement
+//!   may be run again after a failover.
 //! - [`schema_changes`]: DDL inside a transaction.
 //! - [`advisory_locks`] and [`sequences`].
 //! - `notifications`, [`pending_notifications`] and `notification_outbox`: LISTEN and NOTIFY.
 //!
 //! Invariants:
 //!
-//! - A commit at one worker is one message; at several it is one round of prepares, and the transaction is committed once all of them are durable
+//! - A commit at one group is one message; at several it is one round of prepares, and the transaction is committed once all of them are durable
 //!   (`rpc::worker_api`). A commit that has begun is finished even if its client disconnects.
 //! - A transaction's schema changes are hidden from other sessions until its commit publishes them in one step. If it also wrote rows, the changes
 //!   are prepared before the rows commit and finished afterwards.
@@ -24,15 +26,18 @@ pub mod commit_phase;
 pub mod coordinator;
 pub mod databases;
 pub mod deferred;
+pub mod effects;
 pub mod exported_snapshots;
 pub mod keep_alive;
 mod notification_outbox;
 mod notifications;
 pub mod peers;
 pub mod pending_notifications;
+pub mod replicas;
 pub mod schema_changes;
 pub mod sequences;
 pub mod snapshots;
+mod stale_reads;
 pub mod transaction;
 pub mod transaction_block;
 pub mod transaction_numbers;

@@ -15,10 +15,10 @@ use crate::coordinator::Coordinator;
 const OUTBOX_BYTES_MAX: usize = 64 << 20;
 /// What is sent at once, unless one transaction has more.
 const PARCEL_BYTES: usize = 1 << 20;
-/// How long a commit waits for the others to have its messages.
-const DELIVERY_WAIT: Duration = Duration::from_secs(2);
+/// How long a commit waits for the others to have its messages. It is less than a failover takes, since the other may be the node that was lost.
+const DELIVERY_WAIT: Duration = Duration::from_millis(500);
 /// How long another coordinator may take to answer before it is asked again.
-const ANSWER_WAIT: Duration = DELIVERY_WAIT;
+const ANSWER_WAIT: Duration = Duration::from_secs(2);
 /// Between two attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -27,7 +27,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 struct Waiting {
     notified: VecDeque<Arc<Notified>>,
     is_being_sent: bool,
-    /// The last attempt has failed: nobody waits for the next one.
+    /// The last attempt has failed, or was not answered in time: nobody waits for the next one.
     is_late: bool,
     /// The last number that it has.
     taken: watch::Sender<u64>,
@@ -128,19 +128,21 @@ pub(crate) async fn deliver(coordinator: &Arc<Coordinator>, others: Vec<Arc<Coor
     let outbox = &coordinator.notifications.outbox;
     let mut answers = Vec::new();
     for other in others {
-        answers.extend(outbox.taken(other.name()));
+        answers.extend(outbox.taken(other.name()).map(|taken| (other.name().to_owned(), taken)));
         if outbox.begins(other.name()) {
             let coordinator = Arc::clone(coordinator);
             common::tasks::spawn("send_notifications", async move { send(&coordinator, &other).await });
         }
     }
-    let all = answers.into_iter().map(|mut taken| async move {
+    let all = answers.into_iter().map(|(name, mut taken)| async move {
         // Who goes meanwhile needs nothing.
-        let _gone = taken.wait_for(|taken| *taken >= number).await;
+        let is_late = tokio::time::timeout(DELIVERY_WAIT, taken.wait_for(|taken| *taken >= number)).await.is_err();
+        if is_late {
+            outbox.failed(&name);
+            tracing::warn!("another coordinator has not taken notifications yet; they are sent again until it has");
+        }
     });
-    if tokio::time::timeout(DELIVERY_WAIT, futures::future::join_all(all)).await.is_err() {
-        tracing::warn!("another coordinator has not taken notifications yet; they are sent again until it has");
-    }
+    futures::future::join_all(all).await;
 }
 
 /// Sends what waits for a coordinator, until nothing does or the catalog has forgotten it.

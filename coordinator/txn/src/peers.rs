@@ -17,11 +17,15 @@ const ALIVE: Duration = Duration::from_secs(2);
 /// How long another coordinator may take to answer; a slower one is left out.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
-/// Tells the catalog that this coordinator is there, until `stop`.
+/// Tells the catalog that this coordinator is there, and keeps session numbers in stock, until `stop`.
 pub async fn tell_alive(coordinator: Arc<Coordinator>, stop: CancellationToken) {
     loop {
         let (name, address) = (coordinator.options.name.clone(), coordinator.options.address.clone());
-        match stop.run_until_cancelled(coordinator.catalog.coordinator_alive(name, address)).await {
+        let telling = async {
+            coordinator.catalog.coordinator_alive(name, address).await?;
+            coordinator.stock_pids().await
+        };
+        match stop.run_until_cancelled(telling).await {
             None => return,
             Some(Ok(())) => {}
             Some(Err(error)) => tracing::debug!(%error, "the catalog does not hear this coordinator"),

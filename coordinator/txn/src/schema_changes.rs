@@ -235,7 +235,7 @@ impl SchemaChanges {
                 Ok(version) => version,
                 Err(error) if error.retryable => {
                     self.changes.lock().shadow = status;
-                    self.coordinator.cache.wait_for(next, CATALOG_WAIT).await?;
+                    self.coordinator.await_next_version(version, error).await?;
                     return Ok(None);
                 }
                 Err(error) => return Err(error),
@@ -363,9 +363,7 @@ impl SchemaChanges {
             }
             match self.coordinator.propose(base, std::slice::from_ref(&change)).await {
                 Ok(_) => return Ok(()),
-                Err(error) if error.retryable => {
-                    self.coordinator.cache.wait_for(CatalogVersion(base.0 + 1), CATALOG_WAIT).await?;
-                }
+                Err(error) if error.retryable => self.coordinator.await_next_version(base, error).await?,
                 Err(error) => return Err(error),
             }
         }
@@ -405,11 +403,14 @@ fn as_made(before: &CatalogState, change: &Change) -> Change {
 /// Proposes what nobody can object to until it is made.
 async fn conclude(coordinator: &Coordinator, transaction: TransactionId, step: Step) -> Result<(), Report> {
     let change = Change::OfTransaction(transaction, step);
-    let mut failure = None;
+    let (mut failure, began) = (None, coordinator.clock.monotonic());
     for _ in 0..ATTEMPTS_MAX {
         let base = coordinator.cache.current().version();
         match coordinator.propose(base, std::slice::from_ref(&change)).await {
             Ok(_) => return Ok(()),
+            Err(error) if is_lost_answer(&error) && coordinator.clock.monotonic().saturating_sub(began) > CATALOG_WAIT => {
+                return Err(error);
+            }
             // To propose it again does no harm.
             Err(error) if is_lost_answer(&error) => {
                 failure = Some(error);
@@ -470,7 +471,7 @@ async fn outcome(coordinator: &Coordinator, id: TransactionId, participants: &[G
     let votes = votes.ok()?;
     let is_lost = |vote: &Vote| matches!(vote, Vote::Forbidden | Vote::Forgotten | Vote::Decided(Outcome::Aborted));
     let is_committed = |vote: &Vote| matches!(vote, Vote::Decided(Outcome::Committed(_)));
-    // Votes alone decide nothing: a worker that is not named here, where a serializable transaction has only read, may have refused its own.
+    // Votes alone decide nothing: a group that is not named here, where a serializable transaction has only read, may have refused its own.
     match (votes.iter().any(is_lost), votes.iter().any(is_committed)) {
         (true, _) => Some(Step::Discard),
         (false, true) => Some(Step::Finish),

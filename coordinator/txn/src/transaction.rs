@@ -1,9 +1,10 @@
 //! The coordinator's side of transactions: see [`rpc::worker_api`] for the protocol.
 //!
 //! A [`Transaction`] is what a statement (or a block) does at the groups under one id. A statement by itself whose writes all go to one group
-//! has none: its commit is one message. What a session knows of BEGIN … COMMIT is [`crate::transaction_block`].
+//! commits in one message, and needs an id only where that group is replicated. What a session knows of BEGIN … COMMIT is [`crate::transaction_block`].
 
 mod commit;
+mod statement_ids;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,11 +21,14 @@ use schema::write_set::{Refusal, RefusalKind, WriteSet};
 use crate::coordinator::Coordinator;
 
 pub use commit::commit_statement;
+pub(crate) use statement_ids::StatementIds;
 
 /// How often a decision is told to a participant that does not answer; then it finds out by itself.
 const DECIDE_ATTEMPTS: u32 = 5;
 /// Between two attempts.
-pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(250);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// How long an abort waits for its participants; those that have not answered by then are told in the background.
+const ABORT_WAIT: Duration = Duration::from_secs(2);
 
 /// How a commit ended.
 #[derive(Debug)]
@@ -96,8 +100,11 @@ pub struct Transaction {
 impl Transaction {
     /// Begins: takes an id from the oracle.
     pub async fn begin(coordinator: &Arc<Coordinator>) -> Result<Self, Report> {
-        let id = TransactionId(coordinator.timestamp().await?.0);
-        Ok(Self {
+        Ok(Self::with_id(coordinator, TransactionId(coordinator.timestamp().await?.0)))
+    }
+
+    fn with_id(coordinator: &Arc<Coordinator>, id: TransactionId) -> Self {
+        Self {
             coordinator: Arc::clone(coordinator),
             id,
             participants: BTreeMap::new(),
@@ -107,7 +114,7 @@ impl Transaction {
             relations: BTreeSet::new(),
             serializable: None,
             ended: false,
-        })
+        }
     }
 
     /// These reads are validated when it commits. Nothing may have been written yet.
@@ -175,9 +182,9 @@ impl Transaction {
         let (id, coordinator, written, stage) = (self.id, &self.coordinator, &self.written, self.stage);
         let calls = self.participants.iter_mut().filter(|(_, participant)| participant.stage > to.stage).map(|(group, participant)| {
             let request = UndoRequest { transaction: id, after: to.written, to: to.stage, stage, is_known: participant.known.get() };
-            let api = coordinator.leader(*group);
+            let leader = coordinator.leader(*group);
             async move {
-                let at = api?.undo(request).await?;
+                let at = leader?.undo(request).await?;
                 // Later marks are above what was undone.
                 written.fetch_max(at.0, Ordering::AcqRel);
                 participant.known.set();
@@ -221,7 +228,10 @@ impl Transaction {
 
     /// When this is dropped half-way (a client has gone), dropping the transaction does the rest.
     pub(crate) async fn abort_now(&mut self) {
-        decide(&self.coordinator, self.id, self.participants.keys().copied().collect(), Outcome::Aborted).await;
+        let telling = decide(&self.coordinator, self.id, self.participants.keys().copied().collect(), Outcome::Aborted);
+        if tokio::time::timeout(ABORT_WAIT, telling).await.is_err() {
+            self.tell(Outcome::Aborted);
+        }
         self.finish();
     }
 
@@ -278,10 +288,10 @@ impl Writing {
     async fn send(self) -> Result<Option<Refusal>, Report> {
         let (written, reads) = (&self.written, &self.reads);
         let calls = self.requests.into_iter().map(|(group, known, request)| {
-            let api = self.coordinator.leader(group);
+            let leader = self.coordinator.leader(group);
             async move {
                 let sent = request.partitions.clone();
-                let response = api?.write(request).await?;
+                let response = leader?.write(request).await?;
                 known.set();
                 match response {
                     WriteResponse::Written(at) => {
@@ -316,7 +326,7 @@ async fn decide(coordinator: &Coordinator, id: TransactionId, participants: Vec<
     let calls = participants.into_iter().map(|group| async move {
         for _ in 0..DECIDE_ATTEMPTS {
             let told = match coordinator.leader(group) {
-                Ok(api) => api.decide(id, outcome).await,
+                Ok(leader) => leader.decide(id, outcome).await,
                 Err(error) => Err(error),
             };
             match told {

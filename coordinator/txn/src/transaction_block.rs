@@ -1,7 +1,7 @@
 //! What a session knows of BEGIN … COMMIT.
 //!
 //! A block is made explicit by BEGIN, or implicit by the protocol: the statements of one simple query, a pipeline up to its Sync, and a single
-//! statement above READ COMMITTED. Its work at the workers ([`Transaction`]) begins with its first write or lock.
+//! statement above READ COMMITTED. Its work at the groups ([`Transaction`]) begins with its first write or lock.
 //!
 //! A savepoint is a [`Mark`] in that work, taken without asking anybody. A block whose statement has failed keeps its work as long as it has a savepoint to
 //! go back to; without one the work is undone at once, so that its locks are free.
@@ -40,6 +40,8 @@ struct Block {
     has_queried: bool,
     /// What all statements read at, above READ COMMITTED.
     snapshot: Option<Arc<Snapshot>>,
+    /// The stale snapshot that it was given, which followers may serve.
+    stale: Option<Timestamp>,
     reads: Option<Arc<ReadLog>>,
     transaction: Option<Transaction>,
     savepoints: Vec<Savepoint>,
@@ -134,17 +136,18 @@ impl TransactionBlock {
     /// What the reads of a statement that begins now carry, of this block's writes too.
     pub fn reading(&self, catalog_version: CatalogVersion, at: ReadAt, wait: LockWait) -> Reading {
         let transaction = self.0.as_ref().and_then(|block| block.transaction.as_ref());
-        Reading { catalog_version, at, own: transaction.map(Transaction::reading), wait, may_follow: false }
+        let may_follow = self.0.as_ref().and_then(|block| block.stale).is_some_and(|stale| at == ReadAt::Snapshot(stale));
+        Reading { catalog_version, at, own: transaction.map(Transaction::reading), wait, may_follow }
     }
 
-    /// Lets go of what a block without writes has locked, at workers that know this version of the catalog.
+    /// Lets go of what a block without writes has locked, at leaders that know this version of the catalog.
     pub async fn release_locks(&mut self, version: CatalogVersion) {
         if let Some(transaction) = self.0.as_mut().and_then(|block| block.transaction.take()) {
             transaction.release(version).await;
         }
     }
 
-    /// The workers that vote on the block's writes; none when it has not written.
+    /// The groups that vote on the block's writes; none when it has not written.
     pub fn voters(&self) -> Vec<GroupId> {
         self.0.as_ref().and_then(|block| block.transaction.as_ref()).map(Transaction::voters).unwrap_or_default()
     }
@@ -201,6 +204,7 @@ impl TransactionBlock {
             modes,
             has_queried: false,
             snapshot: None,
+            stale: None,
             reads: None,
             transaction: None,
             savepoints: Vec::new(),
@@ -266,6 +270,19 @@ impl TransactionBlock {
     /// Whether the block has neither run a query nor set a savepoint, so that it can still import a snapshot.
     pub fn is_fresh(&self) -> bool {
         self.0.as_ref().is_none_or(|block| !block.has_queried && block.savepoints.is_empty())
+    }
+
+    /// Whether the block is read-only for good, and has neither read nor locked anything.
+    pub fn may_read_stale(&self) -> bool {
+        self.is_fresh() && self.0.as_ref().is_some_and(|block| block.modes.read_only && !block.failed && block.transaction.is_none())
+    }
+
+    /// All statements of the block read at this stale snapshot, whatever its isolation level.
+    pub fn read_stale(&mut self, snapshot: Arc<Snapshot>) {
+        if let Some(block) = &mut self.0 {
+            block.stale = Some(snapshot.at());
+        }
+        self.import_snapshot(snapshot);
     }
 
     /// SET TRANSACTION SNAPSHOT.

@@ -152,7 +152,8 @@ async fn is_fresh(way: &Access, statement: &StatementContext) -> Result<bool> {
     let IndexScope::Global { maintenance: Maintenance::Async, .. } = &index.scope else { return Ok(true) };
     // Entries are made at the commit: a transaction's own writes are not in the index yet.
     // Nor are those of others that a serializable transaction's commit must see.
-    if statement.read.own.is_some() || statement.reads.is_some() {
+    // Closed timestamps do not cover them, so a follower cannot tell how many it lacks.
+    if statement.read.own.is_some() || statement.reads.is_some() || statement.read.may_follow {
         return Ok(false);
     }
     let ReadAt::Snapshot(snapshot) = statement.read.at else { return Ok(false) };
@@ -168,8 +169,8 @@ async fn is_fresh(way: &Access, statement: &StatementContext) -> Result<bool> {
     // However old its entries may be, it must have been complete once.
     let at = at.max(Timestamp(Timestamp::MIN.0 + 1));
     for GroupPieces { group, .. } in &way.groups {
-        let group = statement.directory.leader(*group).map_err(raise)?;
-        if !group.index_fresh(statement.catalog.version(), index.oid, index.storage, at, INDEX_WAIT_MS).await.map_err(raise)? {
+        let leader = statement.directory.leader(*group).map_err(raise)?;
+        if !leader.index_fresh(statement.catalog.version(), index.oid, index.storage, at, INDEX_WAIT_MS).await.map_err(raise)? {
             return Ok(false);
         }
     }

@@ -151,7 +151,7 @@ impl Lookup {
         }
         let calls = by_partition.into_iter().map(|(at, keys)| {
             let partition = &map.partitions[at];
-            let group = self.statement.directory.leader(partition.group);
+            let leader = self.statement.directory.leader(partition.group);
             if let Some(reads) = &self.statement.reads {
                 keys.iter().for_each(|key| reads.add_key(partition.group, partition_ref(partition), self.table.storage, key));
             }
@@ -161,7 +161,7 @@ impl Lookup {
                 partition: partition_ref(partition),
                 keys: keys.clone(),
             };
-            async move { Ok::<_, Report>((keys, group?.get(request).await?)) }
+            async move { Ok::<_, Report>((keys, leader?.get(request).await?)) }
         });
         let found = try_join_all(calls).await?;
         let rows = || found.iter().flat_map(|(_, rows)| rows).flatten();

@@ -80,7 +80,7 @@ pub struct ParsedStatement {
     pub is_own: bool,
     /// The options and the condition of a COPY.
     pub copy: Option<Arc<CopyClauses>>,
-    /// What VACUUM, ANALYZE, CHECKPOINT, REINDEX or CLUSTER asks for.
+    /// What VACUUM, ANALYZE, CHECKPOINT, REINDEX, CLUSTER or ALTER SYSTEM asks for.
     pub maintenance: Option<Arc<MaintenanceStatement>>,
     /// Names that were too long: told when the statement is.
     pub notices: Arc<[Report]>,

@@ -26,11 +26,11 @@ pub(crate) async fn propose(session: &SessionState, base: CatalogVersion, change
         return own.add(base, &changes).await;
     }
     match session.coordinator.propose(base, &changes).await {
-        Ok(version) => Ok(Some(version)),
-        Err(error) if error.retryable => {
-            session.coordinator.cache.wait_for(CatalogVersion(base.0 + 1), txn::coordinator::CATALOG_WAIT).await?;
-            Ok(None)
+        Ok(version) => {
+            session.connected.effects.note();
+            Ok(Some(version))
         }
+        Err(error) if error.retryable => session.coordinator.await_next_version(base, error).await.map(|()| None),
         Err(error) => Err(error),
     }
 }

@@ -16,7 +16,7 @@ use executor::session::{SessionState, set_statement};
 use rpc::coordinator_api::SessionEnd;
 use sqlparser::ast::{Reset, Statement};
 use syntax::statement::database::{DatabaseOption, DatabaseStatement};
-use txn::coordinator::{CATALOG_WAIT, Coordinator};
+use txn::coordinator::Coordinator;
 use txn::databases::missing;
 
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
@@ -32,6 +32,8 @@ const LEAVE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs one of these statements.
 pub async fn execute(session: &mut SessionState, statement: &DatabaseStatement) -> Result<StatementResult, Report> {
+    // They change the catalog in several steps.
+    session.connected.effects.note();
     let tag = match statement {
         DatabaseStatement::Create { name, options } => {
             refuse_in_block(session, "CREATE DATABASE")?;
@@ -68,9 +70,7 @@ async fn change(
     for _ in 0..ATTEMPTS_MAX {
         let state = coordinator.cache.current();
         match coordinator.propose(state.version(), &work_out(&state)?).await {
-            Err(error) if error.retryable => {
-                coordinator.cache.wait_for(CatalogVersion(state.version().0 + 1), CATALOG_WAIT).await?;
-            }
+            Err(error) if error.retryable => coordinator.await_next_version(state.version(), error).await?,
             done => return done,
         }
     }

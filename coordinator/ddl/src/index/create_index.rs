@@ -131,9 +131,13 @@ async fn execute_locking(
         let mut changes = vec![Change::CreateIndex(index)];
         changes.extend(map.map(Change::PutPartitionMap));
         changes.push(Change::PutPartitionMap(with_next_epochs(&around.state, &table)?));
+        let effects = session.connected.effects.count();
         if let Some(version) = propose(session, around.state.version(), &changes).await? {
-            if !is_built {
-                build(session, version, oid).await?;
+            if !is_built && let Err(error) = build(session, version, oid).await {
+                if session.state().index(oid).is_none() {
+                    session.connected.effects.take_back_to(effects);
+                }
+                return Err(error);
             }
             return Ok(done());
         }

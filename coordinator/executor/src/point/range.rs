@@ -207,7 +207,7 @@ impl RangeSelect {
         let (_kept, reading) = read_context(session, target.version).await?;
         let mut calls = Vec::with_capacity(count);
         for GroupPieces { group, pieces } in groups {
-            let (api, context) = (session.coordinator.leader(group)?, reading.at_group(group));
+            let (leader, context) = (session.coordinator.leader(group)?, reading.at_group(group));
             for piece in pieces {
                 if let Some(reads) = session.transaction.reads() {
                     let range = KeyRange { lo: piece.lo.clone(), hi: piece.hi.clone() };
@@ -222,8 +222,8 @@ impl RangeSelect {
                     reverse: self.order == Order::Descending,
                     limit: u32::try_from(limit).unwrap_or(u32::MAX),
                 };
-                let api = Arc::clone(&api);
-                calls.push(async move { api.range(request).await });
+                let leader = Arc::clone(&leader);
+                calls.push(async move { leader.range(request).await });
             }
         }
         let answers = try_join_all(calls).await?;

@@ -16,6 +16,7 @@ use rpc::worker_api::{ReadAt, Reading};
 use schema::schema_view::SchemaView;
 use txn::snapshots::Snapshot;
 
+use crate::footprint::Footprint;
 use crate::prepared::Prepared;
 use crate::result::stream::ResultStream;
 use crate::result::{Rows, RowsTag, StatementResult};
@@ -34,7 +35,10 @@ pub(crate) async fn execute(
     {
         return Ok(StatementResult::Rows { columns: Arc::clone(prepared.columns()), rows: Rows::Values(vec![row]), tag: RowsTag::Select });
     }
-    let context = statement_context(session, &prepared.view).await?;
+    let context = match prepared.footprint() {
+        Footprint::NoRows => context_at(session, &prepared.view, None, session.reading(prepared.view.state().version(), ReadAt::Newest)),
+        Footprint::Reads | Footprint::Other => statement_context(session, &prepared.view).await?,
+    };
     let optimised = match prepared.optimised.get() {
         Some(plan) => plan.clone(),
         None => {
@@ -52,19 +56,23 @@ pub(crate) async fn execute(
 
 /// What the plans of one statement share: a snapshot (the block's, or a new one), the catalog state, the settings.
 pub(crate) async fn statement_context(session: &SessionState, view: &Arc<SchemaView>) -> Result<Arc<StatementContext>, Report> {
-    let coordinator = &session.coordinator;
     let (snapshot, read) = read_context(session, view.state().version()).await?;
-    Ok(Arc::new(StatementContext {
+    Ok(context_at(session, view, Some(snapshot), read))
+}
+
+fn context_at(session: &SessionState, view: &Arc<SchemaView>, snapshot: Option<Arc<Snapshot>>, read: Reading) -> Arc<StatementContext> {
+    let coordinator = &session.coordinator;
+    Arc::new(StatementContext {
         catalog: Arc::clone(view.state()),
         committed: session.schema_changes.as_ref().and(session.transaction.snapshot()).map(|_| coordinator.state()),
         directory: Arc::clone(&coordinator.directory),
         read,
         settings: session.expression_settings(),
         reads: session.transaction.reads().cloned(),
-        kept: Some(snapshot),
+        kept: snapshot.map(|snapshot| snapshot as _),
         freshness: session.settings.index_freshness(session.last_commit),
         lookup: Some(session.catalog_lookup(view)),
-    }))
+    })
 }
 
 /// The snapshot that a statement reads at (the block's, or a new one), and how requests name it.

@@ -71,9 +71,9 @@ impl SessionState {
         }
     }
 
-    /// The settings with those that follow the transaction.
+    /// The settings with those that follow the transaction, and those of the cluster.
     pub fn shown_settings(&self) -> Settings {
-        let mut settings = self.settings.clone();
+        let mut settings = self.settings.clone().with_cluster(self.coordinator.cache.current().cluster_settings());
         if self.modes() == Modes::default() {
             return settings;
         }
@@ -98,6 +98,7 @@ impl SessionState {
             "transaction_isolation" => Ok(modes.isolation.name().to_owned()),
             "transaction_read_only" => on_off(modes.read_only),
             "transaction_deferrable" => on_off(modes.deferrable),
+            own if own.starts_with("partita.") => self.shown_settings().show(name),
             _ => self.settings.show(name),
         }
     }

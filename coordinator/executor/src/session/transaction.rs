@@ -16,6 +16,8 @@ use txn::transaction::{Committed, commit_statement};
 use txn::transaction_block::commit_taken;
 
 use crate::constraints::foreign_keys::check::run_deferred;
+use crate::footprint::Footprint;
+use crate::prepared::Prepared;
 use crate::session::SessionState;
 use crate::transaction_control;
 
@@ -53,6 +55,7 @@ impl SessionState {
             (None, None) => self.transaction.commit(version).await,
             (changes, notifications) => self.commit_with(changes, notifications, version).await,
         }?;
+        self.connected.effects.note();
         if self.temporary_work {
             Arc::clone(&self.hosts.statements).after_commit(self).await?;
         }
@@ -151,6 +154,20 @@ impl SessionState {
             self.settings_scope.begin();
         }
         opened
+    }
+
+    /// Under `partita.read_staleness`, gives a stale snapshot to a read-only block at its first query, or to a query by itself that only reads.
+    /// Answers whether it has opened a block for that.
+    pub async fn begin_stale_read(&mut self, prepared: &Prepared) -> bool {
+        // Even a read-only transaction may write temporary tables.
+        let Some(bound) = self.settings.read_staleness().filter(|_| self.temporary_schema.is_none()) else { return false };
+        let may = if self.transaction.is_begun() { self.transaction.may_read_stale() } else { prepared.footprint() == Footprint::Reads };
+        if may && let Some(snapshot) = self.coordinator.stale_snapshot(bound).await {
+            let opened = self.open_block(true);
+            self.transaction.read_stale(snapshot);
+            return opened;
+        }
+        false
     }
 
     /// The modes of the transaction, or those that the next one will have.

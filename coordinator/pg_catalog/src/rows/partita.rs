@@ -1,7 +1,11 @@
-//! The views of the schema `partita`: nodes, partitions, index lag, open schema changes and lock waits.
+//! The views of the schema `partita`: nodes, replicas, health, partitions, index lag, open schema changes and lock waits.
 
 mod cluster;
 mod lock_waits;
+mod replicas;
+
+use common::datum::Datum;
+use common::ids::{GroupId, WorkerId};
 
 use crate::rows::RowSource;
 
@@ -10,10 +14,20 @@ pub(crate) fn source(name: &str) -> RowSource {
     match name {
         "partitions" => RowSource::Asked(cluster::partitions),
         "workers" => RowSource::Asked(cluster::workers),
+        "replicas" => RowSource::Asked(replicas::replicas),
+        "health" => RowSource::Asked(replicas::problems),
         "index_lag" => RowSource::Asked(cluster::index_lag),
         "coordinators" => RowSource::Computed(cluster::coordinators),
         "open_schema_changes" => RowSource::Computed(cluster::open_schema_changes),
         "lock_waits" => RowSource::Asked(lock_waits::lock_waits),
         _ => RowSource::Empty,
     }
+}
+
+fn worker_number(id: WorkerId) -> Datum {
+    Datum::Int8(i64::from(id.0))
+}
+
+fn group_number(id: GroupId) -> Datum {
+    Datum::Int8(i64::from(id.0))
 }

@@ -5,29 +5,34 @@
 //! is a vote that is not made: a client that has gone ends the waits for locks.
 //!
 //! When an answer is lost, the group is asked what it knows, within limits. After these the outcome is unknown to this node, and 40003 says so.
+//! In a replicated group every commit with an id is in the log, so the next leader can always tell; a transaction that it has not committed fails with a
+//! `retryable` 40001, after which a statement by itself is run again.
 
-use rpc::error::is_lost_answer;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Report;
 use common::fail_point;
-use common::ids::{CatalogVersion, GroupId, Timestamp, TransactionId};
+use common::ids::{CatalogVersion, GroupId, Timestamp};
 use common::sqlstate::SqlState;
 use futures::future::join_all;
+use rpc::error::is_lost_answer;
+use rpc::route::LEADER_WAIT;
 use rpc::worker_api::{
-    CommitRequest, CommitResponse, LockWait, Outcome, PartitionWrites, PrepareRequest, PrepareResponse, Validation, Vote, WorkerApi,
+    CommitRequest, CommitResponse, LockWait, Outcome, PartitionWrites, PrepareRequest, PrepareResponse, Validation, Vote,
 };
 use schema::write_set::{Refusal, WriteSet};
 use tokio_util::sync::CancellationToken;
 
 use crate::commit_phase;
 use crate::coordinator::Coordinator;
-use crate::transaction::{Committed, RETRY_PAUSE, Transaction};
+use crate::transaction::{Committed, Transaction};
 
-/// How long a group whose answer was lost is asked before the outcome is called unknown.
+/// How long a group whose answer was lost is asked before the outcome is called unknown: its only copy may be restarting.
 const ASK_LIMIT: Duration = Duration::from_secs(15);
+/// Between two attempts. The route to a replicated group waits for its leader by itself.
+const ASK_PAUSE: Duration = Duration::from_millis(50);
 /// Votes that took longer to gather are asked for again: meanwhile a participant may have forbidden one, and have forgotten that it did.
 const VOTES_TRUSTED: Duration = Duration::from_secs(3);
 /// How often the waits for locks of a commit are ended whose client has gone.
@@ -73,8 +78,8 @@ impl Transaction {
                 is_known: participant.known.get(),
                 validation: None,
             };
-            let api = self.coordinator.leader(group);
-            async move { api?.commit(request).await }
+            let leader = self.coordinator.leader(group);
+            async move { leader?.commit(request).await }
         });
         let answers = join_all(calls).await;
         if answers.iter().all(Result::is_ok) {
@@ -146,11 +151,18 @@ impl Transaction {
             is_known: participant.known.get(),
             validation: reads.as_mut().and_then(|reads| reads.remove(&group)),
         };
-        match commit_at(&self.coordinator, group, request).await {
-            // Without earlier writes the log says nothing of its id.
-            Err(error) if is_lost_answer(&error) && !self.has_written => Err(unknown_outcome(group, &error)),
-            Err(error) if is_lost_answer(&error) => ask(&self.coordinator, group, self.id, error).await?.map(Committed::At),
-            result => result,
+        // A group that is written directly logs the id only with provisional writes.
+        let leaves_trace = self.has_written || self.coordinator.runs_raft(group);
+        let lost = match commit_at(&self.coordinator, group, request).await {
+            Err(error) if is_lost_answer(&error) => error,
+            result => return result,
+        };
+        if !leaves_trace {
+            return Err(unknown_outcome(group, &lost));
+        }
+        match self.ask(group, &lost).await? {
+            Vote::Forgotten => Err(unknown_outcome(group, &lost)),
+            vote => self.voted_at(group, vote, &lost).map(Committed::At),
         }
     }
 
@@ -198,18 +210,15 @@ impl Transaction {
 
     /// Makes sure that all votes still stand.
     async fn confirm_votes(&self) -> Result<(), Report> {
-        let late = || Report::new(SqlState::CONNECTION_FAILURE, "this coordinator was too slow");
-        let asked = self.participants.keys().map(|group| ask(&self.coordinator, *group, self.id, late()));
-        for vote in join_all(asked).await {
-            vote??;
-        }
-        Ok(())
+        let late = &Report::new(SqlState::CONNECTION_FAILURE, "this coordinator was too slow");
+        let asked = self.participants.keys().map(|group| async move { self.voted_at(*group, self.ask(*group, late).await?, late) });
+        join_all(asked).await.into_iter().try_for_each(|vote| vote.map(drop))
     }
 
     /// One participant's vote; when its answer is lost, what it says when asked again.
-    async fn vote(&self, id: GroupId, request: PrepareRequest) -> Result<Result<Timestamp, Refusal>, Report> {
+    async fn vote(&self, group: GroupId, request: PrepareRequest) -> Result<Result<Timestamp, Refusal>, Report> {
         let sent = request.writes.clone();
-        let answer = self.coordinator.leader(id)?.prepare(request).await;
+        let answer = self.coordinator.leader(group)?.prepare(request).await;
         fail_point::reached("coordinator.vote");
         match answer {
             Ok(PrepareResponse::Voted(at)) => Ok(Ok(at)),
@@ -217,41 +226,42 @@ impl Transaction {
                 let refused = Refusal::find(&sent, &outcome)?;
                 refused.map(Err).ok_or_else(|| Report::internal("a worker refused a vote without a reason"))
             }
-            Err(error) if is_lost_answer(&error) => ask(&self.coordinator, id, self.id, error).await?.map(Ok),
+            Err(lost) if is_lost_answer(&lost) => self.voted_at(group, self.ask(group, &lost).await?, &lost).map(Ok),
             Err(error) => Err(error),
         }
     }
-}
 
-/// What a group knows of a transaction whose answer was `lost`: its commit timestamp (or, of several votes, its own), or the error because of which it has not
-/// committed and never will. An error outside says that the group does not answer.
-async fn ask(
-    coordinator: &Coordinator,
-    id: GroupId,
-    transaction: TransactionId,
-    lost: Report,
-) -> Result<Result<Timestamp, Report>, Report> {
-    let asking = async {
-        loop {
-            if let Ok(group) = coordinator.leader(id)
-                && let Ok(vote) = group.vote_of(transaction).await
-            {
-                return vote;
+    /// What a group whose answer was `lost` knows of the transaction; 40003 if it does not tell.
+    async fn ask(&self, group: GroupId, lost: &Report) -> Result<Vote, Report> {
+        let asking = async {
+            loop {
+                if let Ok(leader) = self.coordinator.leader(group)
+                    && let Ok(vote) = leader.vote_of(self.id).await
+                {
+                    return vote;
+                }
+                tokio::time::sleep(ASK_PAUSE).await;
             }
-            tokio::time::sleep(RETRY_PAUSE).await;
+        };
+        let limit = if self.coordinator.runs_raft(group) { LEADER_WAIT } else { ASK_LIMIT };
+        tokio::time::timeout(limit, asking).await.map_err(|_| unknown_outcome(group, lost))
+    }
+
+    /// The commit timestamp (of several votes, the group's own), or the error because of which the transaction has not committed and never will.
+    fn voted_at(&self, group: GroupId, vote: Vote, lost: &Report) -> Result<Timestamp, Report> {
+        match vote {
+            Vote::Prepared(at) | Vote::Decided(Outcome::Committed(at)) => Ok(at),
+            Vote::Forbidden | Vote::Forgotten | Vote::Decided(Outcome::Aborted) => {
+                Err(Report { retryable: self.coordinator.runs_raft(group), ..not_committed(lost) })
+            }
         }
-    };
-    match tokio::time::timeout(ASK_LIMIT, asking).await {
-        Ok(Vote::Prepared(at) | Vote::Decided(Outcome::Committed(at))) => Ok(Ok(at)),
-        Ok(Vote::Forbidden | Vote::Forgotten | Vote::Decided(Outcome::Aborted)) => Ok(Err(not_committed(&lost))),
-        Err(_) => Err(unknown_outcome(id, &lost)),
     }
 }
 
 /// 40003: whether the transaction committed is not known here.
 fn unknown_outcome(group: GroupId, lost: &Report) -> Report {
     Report::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, "the outcome of the transaction is unknown")
-        .with_detail(format!("Worker {group} stopped answering while the transaction committed: {lost}"))
+        .with_detail(format!("Group {group} stopped answering while the transaction committed: {lost}"))
 }
 
 /// A client that hears of a lost connection cannot tell whether it has committed; this one has not.
@@ -261,11 +271,11 @@ fn not_committed(lost: &Report) -> Report {
         .with_hint("The transaction might succeed if retried.")
 }
 
-async fn commit_at(coordinator: &Coordinator, id: GroupId, request: CommitRequest) -> Result<Committed, Report> {
-    let group: Arc<dyn WorkerApi> = coordinator.leader(id)?;
+async fn commit_at(coordinator: &Coordinator, group: GroupId, request: CommitRequest) -> Result<Committed, Report> {
+    let leader = coordinator.leader(group)?;
     // Who is refused must be found again in what was sent; only writes with a precondition can be.
     let sent = request.writes.clone();
-    match group.commit(request).await? {
+    match leader.commit(request).await? {
         CommitResponse::Committed(at) => Ok(Committed::At(at)),
         CommitResponse::Refused(outcome) => match Refusal::find(&sent, &outcome)? {
             Some(refusal) => Ok(Committed::Refused(refusal)),
@@ -284,6 +294,11 @@ pub async fn commit_statement(
     let mut groups = writes.groups();
     match (groups.next(), groups.next()) {
         (None, _) => Ok(Committed::At(Timestamp::MIN)),
+        (Some(group), None) if coordinator.runs_raft(group) => {
+            drop(groups);
+            let id = coordinator.statement_ids.next(coordinator).await?;
+            Transaction::with_id(coordinator, id).commit(version, writes, wait).await
+        }
         (Some(group), None) => {
             drop(groups);
             let writes = writes.take().pop().map(|(_, writes)| writes).unwrap_or_default();

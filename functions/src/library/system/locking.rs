@@ -1,4 +1,4 @@
-//! Advisory locks, who waits for whom, and the end of sessions: what the coordinator must ask other nodes for, each time it is called.
+//! Advisory locks, who waits for whom, the end of sessions, and the care of the cluster: what the coordinator must ask other nodes for, each time it is called.
 
 use crate::definition::{Definition, ask};
 
@@ -18,5 +18,8 @@ pub(crate) fn definitions() -> Vec<Definition> {
     out.push(ask("pg_cancel_backend(int4) bool"));
     out.push(ask("pg_terminate_backend(int4) bool"));
     out.push(ask("pg_terminate_backend(int4,int8) bool"));
+    // Functions outside `pg_catalog` go by their qualified names.
+    out.push(ask("partita.wait_healthy(interval) bool"));
+    out.push(ask("partita.remove_worker(int8) void"));
     out
 }

@@ -107,6 +107,7 @@ impl Writer<'_, '_> {
             "normalize" | "current_timestamp" | "current_time" | "localtime" | "localtimestamp" if function.name.0.len() == 1 => {
                 name.to_ascii_uppercase()
             }
+            _ if name.starts_with("partita.") => name.clone(),
             _ => quote_ident(&name),
         };
         let text = format!("{shown}({}){}", self.inside_call(&given, list, level, indent)?, self.after_call(function, level, indent)?);

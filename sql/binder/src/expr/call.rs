@@ -33,12 +33,13 @@ fn variadic(arg: &FunctionArg) -> Option<&Tree> {
     }
 }
 
-/// The name of a function, without `pg_catalog`.
+/// The name of a function, without `pg_catalog`. Those of the schema `partita` keep it.
 pub(crate) fn function_name(name: &ObjectName) -> Result<String> {
     let mut parts = syntax::ident::name_parts(name)?;
     match (parts.len(), parts.pop()) {
         (1, Some(name)) => Ok(name),
         (2, Some(name)) if parts[0] == "pg_catalog" || parts[0] == "information_schema" => Ok(name),
+        (2, Some(name)) if parts[0] == "partita" => Ok(format!("partita.{name}")),
         (_, name) => {
             let shown = parts.into_iter().chain(name).collect::<Vec<_>>().join(".");
             Err(BindError::new(SqlState::UNDEFINED_FUNCTION, format!("function {shown} does not exist")))

@@ -1,7 +1,7 @@
-//! VACUUM, ANALYZE, CLUSTER, REINDEX and CHECKPOINT. Options are checked here; the tree keeps those that have an effect.
+//! VACUUM, ANALYZE, CLUSTER, REINDEX, CHECKPOINT and ALTER SYSTEM. Options are checked here; the tree keeps those that have an effect.
 
 use common::sqlstate::SqlState;
-use sqlparser::ast::{Ident, ObjectName};
+use sqlparser::ast::{Ident, ObjectName, Statement};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -33,6 +33,8 @@ pub enum MaintenanceStatement {
         concurrently: bool,
     },
     Checkpoint,
+    /// With the SET or RESET of one of Partita's own settings, as it would stand alone.
+    AlterSystem(Box<Statement>),
 }
 
 /// A table, and the columns of it that are to be analyzed.
@@ -62,6 +64,7 @@ impl MaintenanceStatement {
             Self::Cluster { .. } => "CLUSTER",
             Self::Reindex { .. } => "REINDEX",
             Self::Checkpoint => "CHECKPOINT",
+            Self::AlterSystem(_) => "ALTER SYSTEM",
         }
     }
 }
@@ -70,7 +73,17 @@ impl MaintenanceStatement {
 pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
     const VERBS: [&str; 6] = ["vacuum", "analyze", "analyse", "cluster", "reindex", "checkpoint"];
     let Some(Token::Word(word)) = significant(tokens).next().map(|(_, first)| &first.token) else { return false };
-    word.quote_style.is_none() && VERBS.iter().any(|verb| word.value.eq_ignore_ascii_case(verb))
+    word.quote_style.is_none() && VERBS.iter().any(|verb| word.value.eq_ignore_ascii_case(verb)) || alters_own_setting(tokens)
+}
+
+/// Whether the tokens begin `ALTER SYSTEM { SET | RESET } partita.…`.
+fn alters_own_setting(tokens: &[TokenWithSpan]) -> bool {
+    let mut words = significant(tokens).map_while(|(_, token)| if let Token::Word(word) = &token.token { Some(word) } else { None });
+    let mut takes = |keywords: &[Keyword]| words.next().is_some_and(|word| keywords.contains(&word.keyword));
+    takes(&[Keyword::ALTER])
+        && takes(&[Keyword::SYSTEM])
+        && takes(&[Keyword::SET, Keyword::RESET])
+        && words.next().and_then(|name| name.value.split('.').next()).is_some_and(|prefix| prefix.eq_ignore_ascii_case("partita"))
 }
 
 /// Parses one that [`begins`].
@@ -83,6 +96,8 @@ pub(crate) fn parse(parser: &mut Parser<'_>) -> Parsed<MaintenanceStatement> {
         reindex(parser)
     } else if accepts(parser, "CHECKPOINT") {
         Ok(MaintenanceStatement::Checkpoint)
+    } else if parser.parse_keywords(&[Keyword::ALTER, Keyword::SYSTEM]) {
+        Ok(MaintenanceStatement::AlterSystem(Box::new(parser.parse_statement()?)))
     } else {
         parser.next_token();
         for option in options(parser, &["verbose"])? {

@@ -1,4 +1,4 @@
-//! The nodes of the cluster, and what the workers are asked for: sizes of partitions, the lag of indexes. The answers of a worker that is down are NULL.
+//! The nodes of the cluster, and what the leaders are asked for: sizes of partitions, the lag of indexes. The answers of a group without one are NULL.
 
 use std::collections::HashMap;
 
@@ -9,26 +9,28 @@ use common::types::SqlType;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use partition::hash::HASH_PREFIX_LEN;
+use txn::replicas::Survey;
 use types::format_settings::FormatSettings;
 use types::value::text_output;
 
+use super::{group_number, worker_number};
 use crate::rows::{NULL, Reading, Row, big, oid, text};
 use crate::sizes::{self, Sizes};
 
 pub(crate) fn partitions(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
-        let sizes = reading.sizes().await;
+        let (sizes, leaders) = tokio::join!(reading.sizes(), reading.leaders());
         let format = &reading.system.settings.format;
         let mut rows = Vec::new();
         for table in reading.catalog.tables() {
             if let Some(map) = reading.catalog.partition_map(table.storage) {
-                partition_rows(table.oid, &table.partitioning, &map, &sizes, format, &mut rows);
+                rows.extend(partition_rows(table.oid, &table.partitioning, &map, &sizes, &leaders, format));
             }
             for index in reading.catalog.indexes_of(table) {
                 if let catalog::objects::IndexScope::Global { partitioning, .. } = &index.scope
                     && let Some(map) = reading.catalog.partition_map(index.storage)
                 {
-                    partition_rows(index.oid, partitioning, &map, &sizes, format, &mut rows);
+                    rows.extend(partition_rows(index.oid, partitioning, &map, &sizes, &leaders, format));
                 }
             }
         }
@@ -37,7 +39,15 @@ pub(crate) fn partitions(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     .boxed()
 }
 
-fn partition_rows(relation: Oid, cut: &Partitioning, map: &PartitionMap, sizes: &Sizes, format: &FormatSettings, rows: &mut Vec<Row>) {
+fn partition_rows(
+    relation: Oid,
+    cut: &Partitioning,
+    map: &PartitionMap,
+    sizes: &Sizes,
+    leaders: &Survey,
+    format: &FormatSettings,
+) -> Vec<Row> {
+    let mut rows = Vec::new();
     let mut bounds = map.partitions.iter().map(|p| bound(cut, &p.lower, format)).chain([NULL]);
     let mut lower = bounds.next().unwrap_or(NULL);
     for (partition, upper) in map.partitions.iter().zip(bounds) {
@@ -47,12 +57,14 @@ fn partition_rows(relation: Oid, cut: &Partitioning, map: &PartitionMap, sizes: 
             big(partition.id.0),
             std::mem::replace(&mut lower, upper.clone()),
             upper,
-            worker_number(WorkerId(partition.group.0)),
+            leaders.worker_of(partition.group).map_or(NULL, worker_number),
             big(partition.epoch.0),
             size.map_or(NULL, |s| big(s.rows)),
             size.map_or(NULL, |s| big(s.bytes)),
+            group_number(partition.group),
         ]);
     }
+    rows
 }
 
 /// A bound as SQL: `('2024-02-01', 7)`, with the hash value before it where the relation is cut by hash; NULL where the range is open.
@@ -84,19 +96,15 @@ fn literal(value: &Datum, ty: SqlType, format: &FormatSettings) -> String {
     }
 }
 
-fn worker_number(id: WorkerId) -> Datum {
-    Datum::Int8(i64::from(id.0))
-}
-
 pub(crate) fn workers(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
-        let sizes = reading.sizes().await;
-        let mut owned: HashMap<WorkerId, Vec<_>> = HashMap::new();
+        let (sizes, leaders) = tokio::join!(reading.sizes(), reading.leaders());
+        let mut owned: HashMap<Option<WorkerId>, Vec<_>> = HashMap::new();
         for partition in reading.catalog.partition_maps().flat_map(|map| &map.partitions) {
-            owned.entry(WorkerId(partition.group.0)).or_default().push(partition.id);
+            owned.entry(leaders.worker_of(partition.group)).or_default().push(partition.id);
         }
         let row = |worker: &catalog::objects::Worker| {
-            let partitions = owned.get(&worker.id).map_or(&[][..], Vec::as_slice);
+            let partitions = owned.get(&Some(worker.id)).map_or(&[][..], Vec::as_slice);
             let state = match worker.state {
                 WorkerState::Up => "up",
                 WorkerState::Down => "down",
@@ -105,7 +113,7 @@ pub(crate) fn workers(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
             let count = big(u64::try_from(partitions.len()).unwrap_or(u64::MAX));
             // A worker of `partita start` has no address of its own.
             let address = if worker.address.is_empty() { "this process" } else { &worker.address };
-            vec![worker_number(worker.id), text(address), text(state), count, bytes]
+            vec![worker_number(worker.id), text(address), text(state), count, bytes, text(&worker.zone), text(&worker.sql_address)]
         };
         reading.catalog.workers().map(|worker| row(worker)).collect()
     }

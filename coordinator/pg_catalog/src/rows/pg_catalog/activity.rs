@@ -23,7 +23,11 @@ use crate::rows::{FALSE, NULL, Reading, Row, oid, text};
 pub(crate) fn pg_settings(reading: &Reading<'_>) -> Vec<Row> {
     let parameters = &reading.system.parameters;
     let row = |known: DescribedSetting| {
-        let source = if known.value == known.default { "default" } else { "session" };
+        let source = match known.context {
+            _ if known.value == known.default => "default",
+            "sighup" => "configuration file",
+            _ => "session",
+        };
         let words = known.words.map_or(NULL, |words| Datum::Array(words.iter().map(|word| text(*word)).collect()));
         vec![
             text(known.name),

@@ -1,4 +1,4 @@
-//! Locks of the whole cluster, asked of all workers.
+//! Locks of the whole cluster, asked of the leaders of all groups.
 //!
 //! Rows are locked by the million: `pg_locks` shows those that somebody waits for, as PostgreSQL does, as a wait for the transaction that has the row.
 
@@ -17,17 +17,17 @@ use txn::coordinator::Coordinator;
 
 use crate::rows::{FALSE, NULL, Reading, Row, TRUE, oid, text};
 
-/// How long a worker may take to answer; a slower one is left out.
+/// How long a leader may take to answer; a slower one is left out.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
-/// What a worker is asked.
+/// What a leader is asked.
 type Question<T> = fn(Arc<dyn WorkerApi>) -> BoxFuture<'static, Answer<Vec<T>>>;
 
-/// What all workers that answer say.
+/// What all leaders that answer say.
 async fn ask_all<T: Send + 'static>(coordinator: &Coordinator, ask: Question<T>) -> Vec<(GroupId, T)> {
     let groups: Vec<GroupId> = coordinator.state().groups().map(|group| group.id).collect();
-    let asked = groups.into_iter().filter_map(|id| Some((id, coordinator.leader(id).ok()?))).map(|(id, group)| async move {
-        let answer = tokio::time::timeout(ANSWER_WAIT, ask(group)).await.ok().and_then(Result::ok).unwrap_or_default();
+    let asked = groups.into_iter().filter_map(|id| Some((id, coordinator.leader(id).ok()?))).map(|(id, leader)| async move {
+        let answer = tokio::time::timeout(ANSWER_WAIT, ask(leader)).await.ok().and_then(Result::ok).unwrap_or_default();
         answer.into_iter().map(|item| (id, item)).collect::<Vec<_>>()
     });
     join_all(asked).await.into_iter().flatten().collect()
@@ -35,7 +35,7 @@ async fn ask_all<T: Send + 'static>(coordinator: &Coordinator, ask: Question<T>)
 
 /// Everybody who waits for a lock, and where.
 pub(crate) async fn all_waits(coordinator: &Coordinator) -> Vec<(GroupId, LockWaiter)> {
-    ask_all(coordinator, |group| async move { group.lock_waits().await }.boxed()).await
+    ask_all(coordinator, |leader| async move { leader.lock_waits().await }.boxed()).await
 }
 
 /// `pg_blocking_pids`: who is in the way of a session.
@@ -68,8 +68,8 @@ pub(crate) fn pg_locks(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
         let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
         let (held, waits) =
-            tokio::join!(ask_all(coordinator, |group| async move { group.held_locks().await }.boxed()), all_waits(coordinator));
-        // A table is locked at several workers.
+            tokio::join!(ask_all(coordinator, |leader| async move { leader.held_locks().await }.boxed()), all_waits(coordinator));
+        // A table is locked at several groups.
         let mut held: Vec<HeldLock> = held.into_iter().map(|(_, lock)| lock).collect();
         held.sort_unstable_by_key(|lock| (lock.owner, lock.target, lock.mode));
         held.dedup();

@@ -1,0 +1,43 @@
+//! ALTER SYSTEM, for the settings of the whole cluster.
+
+use catalog::state::changes::Change;
+use common::error::Report;
+use common::ids::CatalogVersion;
+use common::sqlstate::SqlState;
+use executor::session::SessionState;
+use executor::session::set_statement::{assigned_text, setting_name};
+use schema::settings::cluster;
+use sqlparser::ast::{Reset, Set, Statement};
+
+use crate::change::transaction::refuse_in_block;
+
+/// Runs ALTER SYSTEM with this SET or RESET. The new value holds at once.
+pub(crate) async fn alter(session: &SessionState, change: &Statement) -> Result<(), Report> {
+    let (name, value) = assignment(change)?;
+    refuse_in_block(session, "ALTER SYSTEM")?;
+    if !session.is_superuser() {
+        return Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied to set parameter \"{name}\"")));
+    }
+    let coordinator = &session.coordinator;
+    // All settings are stored together, and another coordinator may just have changed one.
+    coordinator.catch_up().await?;
+    let settings = cluster::changed(coordinator.cache.current().cluster_settings(), &name, value.as_deref())?;
+    // It depends on no schema, so no version is too old for it.
+    coordinator.propose(CatalogVersion(u64::MAX), &[Change::PutClusterSettings(settings)]).await.map(drop)
+}
+
+/// The setting and its value; `None` for the default.
+fn assignment(change: &Statement) -> Result<(String, Option<String>), Report> {
+    match change {
+        Statement::Set(Set::SingleAssignment { variable, values, .. }) => {
+            let name = setting_name(variable);
+            if values.len() > 1 {
+                return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, format!("SET {name} takes only one argument")));
+            }
+            let value = assigned_text(&name, values);
+            Ok((name, value))
+        }
+        Statement::Reset(reset) if let Reset::ConfigurationParameter(name) = &reset.reset => Ok((setting_name(name), None)),
+        other => Err(Report::unsupported(format!("ALTER SYSTEM {other}"))),
+    }
+}

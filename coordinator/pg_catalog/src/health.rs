@@ -1,0 +1,254 @@
+//! What is wrong with the cluster, judged from a [`Survey`]: the rows of `partita.health`, and what `partita.wait_healthy` waits for.
+
+use std::time::Duration;
+
+use catalog::objects::{Group, Worker, WorkerState};
+use catalog::state::CatalogState;
+use common::ids::{GroupId, WorkerId};
+use partition::replicas::copies;
+use rpc::error::Named;
+use rpc::host_api::{MemberStatus, Replica, ReplicaStatus};
+use tokio::time::Instant;
+use txn::coordinator::Coordinator;
+use txn::replicas::Survey;
+
+/// Between two looks of [`wait`].
+const LOOK_PAUSE: Duration = Duration::from_millis(100);
+/// A look is given this long even if the time is up.
+const LOOK_TIME_MIN: Duration = Duration::from_secs(1);
+
+/// One thing that is wrong.
+#[derive(Debug)]
+pub(crate) struct Problem {
+    pub(crate) kind: Kind,
+    pub(crate) group: Option<GroupId>,
+    pub(crate) worker: Option<WorkerId>,
+    pub(crate) text: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Kind {
+    WorkerDown,
+    RemovedWorker,
+    NoLeader,
+    NoMajority,
+    WaitingForTransactions,
+    MissingCopy,
+    LaggingCopy,
+    UnreachableCopy,
+    RetiringCopy,
+    Disk,
+    TooFewNodes,
+    NoAddress,
+}
+
+impl Kind {
+    /// Its name, and what to do.
+    pub(crate) fn described(self) -> (&'static str, &'static str) {
+        match self {
+            Self::WorkerDown => ("worker_down", "Start it or repair the network. If it is gone for good, call partita.remove_worker."),
+            Self::RemovedWorker => ("removed_worker", "Wait until its copies are rebuilt elsewhere. If it still runs, keep it running."),
+            Self::NoLeader => ("no_leader", "Wait for the election. If it lasts, check that the nodes reach each other, and their logs."),
+            Self::NoMajority => ("no_majority", "Start the missing nodes or repair the network. If they are lost, run partita recover."),
+            Self::WaitingForTransactions => ("waiting_for_transactions", "End long transactions; pg_stat_activity shows them."),
+            Self::MissingCopy => ("missing_copy", "Wait while the copy is built. It needs a node that is up and has no copy of the group."),
+            Self::LaggingCopy => ("lagging_copy", "Wait while it catches up. If it lasts, check the node's disk and network."),
+            Self::UnreachableCopy => {
+                ("unreachable_copy", "Check the network between this node and the group's leader, and the node's log.")
+            }
+            Self::RetiringCopy => ("retiring_copy", "Wait until the group's leader has removed it."),
+            Self::Disk => ("disk", "Free space on the node's disk, or replace the node."),
+            Self::TooFewNodes => ("too_few_nodes", "Add nodes, or lower partita.replicas with ALTER SYSTEM."),
+            Self::NoAddress => ("no_address", "Restart its node with --advertise, or with an --rpc address that other nodes can reach."),
+        }
+    }
+}
+
+/// How a replica is doing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Condition {
+    Healthy,
+    Lagging,
+    /// It has no data yet, or is no member yet.
+    Copying,
+    Unreachable,
+    /// It cannot write to its disk.
+    Failing,
+    Retiring,
+    /// It answers, but there is no leader to compare it with.
+    Leaderless,
+}
+
+impl Condition {
+    pub(crate) fn of(survey: &Survey, group: &Group, replica: Replica) -> Self {
+        let status = survey.status(group.id, replica);
+        match member(survey, group, replica) {
+            _ if !survey.answers.contains_key(&replica.worker) => Self::Unreachable,
+            _ if status.is_some_and(|status| status.problem.is_some()) => Self::Failing,
+            _ if !group.wanted.contains(&replica) => Self::Retiring,
+            _ if status.is_none_or(|status| !status.has_data) => Self::Copying,
+            _ if survey.leader(group).is_none() => Self::Leaderless,
+            Some(member) if !member.is_reachable => Self::Unreachable,
+            Some(member) if member.is_caught_up() => Self::Healthy,
+            Some(MemberStatus { lag_ms: Some(_), .. }) => Self::Lagging,
+            Some(_) | None => Self::Copying,
+        }
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::Lagging => "lagging",
+            Self::Copying => "copying",
+            Self::Unreachable => "unreachable",
+            Self::Failing => "failing",
+            Self::Retiring => "retiring",
+            Self::Leaderless => "leaderless",
+        }
+    }
+}
+
+/// A replica as its group's leader sees it.
+pub(crate) fn member(survey: &Survey, group: &Group, replica: Replica) -> Option<MemberStatus> {
+    survey.leader(group)?.1.members.iter().find(|member| member.replica == replica).copied()
+}
+
+/// Waits until every group has a leader and all the copies that the setting and the nodes allow; `false` if that takes longer than `limit`.
+pub(crate) async fn wait(coordinator: &Coordinator, limit: Duration) -> bool {
+    let began = Instant::now();
+    let left = || limit.saturating_sub(began.elapsed());
+    loop {
+        let look = async {
+            // A node may just have joined, or a setting been changed, through another coordinator.
+            coordinator.catch_up().await.is_ok() && is_healthy(&coordinator.survey().await)
+        };
+        if tokio::time::timeout(left().max(LOOK_TIME_MIN), look).await.unwrap_or(false) {
+            return true;
+        }
+        if left().is_zero() {
+            return false;
+        }
+        tokio::time::sleep(LOOK_PAUSE.min(left())).await;
+    }
+}
+
+fn is_healthy(survey: &Survey) -> bool {
+    survey.state.all_groups().all(|group| of_group(survey, group).is_empty())
+}
+
+/// All that is wrong.
+pub(crate) fn problems(survey: &Survey) -> Vec<Problem> {
+    let mut problems: Vec<Problem> = survey.state.hosts().filter_map(|worker| of_worker(survey, worker)).collect();
+    let explained: Vec<WorkerId> = problems.iter().filter_map(|problem| problem.worker).collect();
+    let is_news = |problem: &Problem| problem.kind == Kind::Disk || problem.worker.is_none_or(|worker| !explained.contains(&worker));
+    problems.extend(survey.state.all_groups().flat_map(|group| of_group(survey, group)).filter(is_news));
+    problems.extend(of_nodes(&survey.state));
+    problems
+}
+
+fn of_worker(survey: &Survey, worker: &Worker) -> Option<Problem> {
+    let (kind, what) = if worker.is_removed {
+        (Kind::RemovedWorker, "is removed, and still holds replicas")
+    } else if survey.answers.contains_key(&worker.id) {
+        return None;
+    } else if worker.state == WorkerState::Down {
+        (Kind::WorkerDown, "is down")
+    } else {
+        (Kind::WorkerDown, "does not answer this node")
+    };
+    Some(Problem { kind, group: None, worker: Some(worker.id), text: format!("worker {} {what}", worker.id) })
+}
+
+/// What keeps a group from being as the setting and the nodes allow.
+fn of_group(survey: &Survey, group: &Group) -> Vec<Problem> {
+    let whole = |kind, what: &str| Problem { kind, group: Some(group.id), worker: None, text: format!("{} {what}", Named(group.id)) };
+    let mut problems: Vec<Problem> = group.replicas().filter_map(|replica| of_replica(survey, group, *replica)).collect();
+    let Some((_, leader)) = survey.leader(group) else {
+        let voters = &group.members.voters;
+        let reached = voters.iter().filter(|voter| survey.status(group.id, **voter).is_some()).count();
+        let kind = if 2 * reached > voters.len() { Kind::NoLeader } else { Kind::NoMajority };
+        problems.insert(0, whole(kind, &format!("has no leader: this node reaches {reached} of its {} voters", voters.len())));
+        return problems;
+    };
+    if is_written_directly(group, leader) {
+        problems.retain(|problem| problem.kind == Kind::Disk);
+        problems.push(whole(Kind::WaitingForTransactions, "is replicated as soon as its open transactions have ended"));
+        return problems;
+    }
+    let (wanted, allowed) = (group.wanted.len(), allowed_copies(&survey.state, group));
+    let voters = &group.members.voters;
+    if wanted != allowed {
+        let kind = if wanted < allowed { Kind::MissingCopy } else { Kind::RetiringCopy };
+        problems.push(whole(kind, &format!("should have {allowed} copies, and has {wanted}")));
+    } else if problems.is_empty() && (voters.len() != wanted || !group.wanted.iter().all(|replica| voters.contains(replica))) {
+        problems.push(whole(Kind::MissingCopy, "has not told the catalog of its new members yet"));
+    }
+    problems
+}
+
+/// Whether the catalog wants the group replicated, and its founder has not begun Raft.
+fn is_written_directly(group: &Group, leader: &ReplicaStatus) -> bool {
+    group.is_replicated
+        && group.replicas().count() > 1
+        && leader.members.len() == 1
+        && leader.closed.is_none()
+        && group.id != GroupId::CATALOG
+}
+
+fn of_replica(survey: &Survey, group: &Group, replica: Replica) -> Option<Problem> {
+    let member = member(survey, group, replica);
+    let is_removed = survey.state.worker(replica.worker).is_none_or(|worker| worker.is_removed);
+    let (kind, what) = match Condition::of(survey, group, replica) {
+        Condition::Failing => (Kind::Disk, format!("cannot be written: {}", survey.status(group.id, replica)?.problem.as_ref()?)),
+        Condition::Unreachable => (Kind::UnreachableCopy, "cannot be reached".to_owned()),
+        Condition::Retiring => (Kind::RetiringCopy, "is not wanted any more".to_owned()),
+        _ if is_removed => (Kind::RetiringCopy, "has not been replaced yet".to_owned()),
+        Condition::Copying => (Kind::MissingCopy, "is being built".to_owned()),
+        Condition::Lagging => (Kind::LaggingCopy, format!("is {} ms behind", member?.lag_ms?)),
+        Condition::Healthy if !member?.is_voter => (Kind::MissingCopy, "does not vote yet".to_owned()),
+        Condition::Healthy | Condition::Leaderless => return None,
+    };
+    let text = format!("the copy of {} on worker {} {what}", Named(group.id), replica.worker);
+    Some(Problem { kind, group: Some(group.id), worker: Some(replica.worker), text })
+}
+
+fn allowed_copies(state: &CatalogState, group: &Group) -> usize {
+    if lacks_address(state, group) { 1 } else { copies(state.cluster_settings().replicas as usize, nodes_for(state, group.id)) }
+}
+
+fn nodes_for(state: &CatalogState, group: GroupId) -> usize {
+    state.hosts().filter(|worker| worker.may_hold(group)).count()
+}
+
+/// Whether the group's only copy is where other nodes cannot reach it.
+fn lacks_address(state: &CatalogState, group: &Group) -> bool {
+    !group.is_replicated && group.wanted.iter().filter_map(|replica| state.worker(replica.worker)).any(|worker| worker.address.is_empty())
+}
+
+/// Why the nodes allow fewer copies than the setting asks for. The workers of one process keep one copy, and that is no problem.
+fn of_nodes(state: &CatalogState) -> Vec<Problem> {
+    let setting = state.cluster_settings().replicas as usize;
+    let needed = copies(setting, setting);
+    if needed == 1 || state.hosts().all(|worker| worker.address.is_empty()) {
+        return Vec::new();
+    }
+    let too_few = |group, nodes: usize, role: &str| {
+        let text = format!("partita.replicas = {setting} needs {needed} nodes that {role}, and the cluster has {nodes}");
+        (nodes < needed).then_some(Problem { kind: Kind::TooFewNodes, group, worker: None, text })
+    };
+    let storing = state.workers().filter(|worker| !worker.is_removed && !worker.address.is_empty()).count();
+    let of_catalog = state.group(GroupId::CATALOG).and_then(|catalog| {
+        if lacks_address(state, catalog) {
+            let text = "the catalog has no address at which replicas could reach it, so it keeps one copy".to_owned();
+            return Some(Problem {
+                kind: Kind::NoAddress,
+                group: Some(catalog.id),
+                worker: catalog.wanted.first().map(|only| only.worker),
+                text,
+            });
+        }
+        let nodes = nodes_for(state, catalog.id);
+        too_few(Some(catalog.id), nodes, "run the catalog").filter(|_| nodes != storing)
+    });
+    too_few(None, storing, "store partitions").into_iter().chain(of_catalog).collect()
+}

@@ -1,0 +1,59 @@
+//! The settings of the whole cluster. The catalog keeps them, ALTER SYSTEM changes them, and sessions only show them.
+
+use catalog::objects::ClusterSettings;
+use common::error::Report;
+use types::format_settings::FormatSettings;
+
+use super::registry::definition;
+use super::unknown;
+use super::values::{check, invalid, parse_duration, print_integer};
+
+const REPLICAS: &str = "partita.replicas";
+const PREFERRED_ZONE: &str = "partita.preferred_zone";
+const DEAD_AFTER: &str = "partita.dead_after";
+
+/// Whether the setting with this listed name is one of the cluster's.
+pub(super) fn has(name: &str) -> bool {
+    matches!(name, REPLICAS | PREFERRED_ZONE | DEAD_AFTER)
+}
+
+/// What SHOW prints for the setting with this listed name, if it is one of the cluster's.
+pub(super) fn shown(cluster: &ClusterSettings, name: &str) -> Option<String> {
+    match name {
+        REPLICAS => Some(cluster.replicas.to_string()),
+        PREFERRED_ZONE => Some(cluster.preferred_zone.clone()),
+        DEAD_AFTER => Some(print_integer(i64::try_from(cluster.dead_after_ms).unwrap_or(i64::MAX), "ms")),
+        _ => None,
+    }
+}
+
+/// The cluster's settings with one of them changed; without a value, to its default.
+pub fn changed(mut cluster: ClusterSettings, name: &str, value: Option<&str>) -> Result<ClusterSettings, Report> {
+    let known = definition(name).ok_or_else(|| unknown(name))?;
+    let value = check(known, name, value.unwrap_or(&known.default), &FormatSettings::default())?;
+    match known.name {
+        REPLICAS => cluster.replicas = value.parse().map_err(|_| invalid(name, &value))?,
+        PREFERRED_ZONE => cluster.preferred_zone = value,
+        DEAD_AFTER => cluster.dead_after_ms = parse_duration(&value).ok_or_else(|| invalid(name, &value))?,
+        other => {
+            let report = Report::unsupported(format!("ALTER SYSTEM for parameter \"{other}\""));
+            return Err(report.with_hint("Use ALTER DATABASE ... SET or ALTER ROLE ... SET."));
+        }
+    }
+    Ok(cluster)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_registry_agrees_with_the_catalog() {
+        let reset = |cluster, name| changed(cluster, name, None).unwrap();
+        let new = ClusterSettings { replicas: ClusterSettings::REPLICAS, ..ClusterSettings::default() };
+        let other = ClusterSettings { replicas: 5, preferred_zone: "a".to_owned(), dead_after_ms: 1 };
+        assert_eq!([REPLICAS, PREFERRED_ZONE, DEAD_AFTER].into_iter().fold(other, reset), new);
+        let accepts = |count: u32| changed(new.clone(), REPLICAS, Some(&count.to_string())).is_ok();
+        assert!(accepts(ClusterSettings::REPLICAS_MAX) && !accepts(ClusterSettings::REPLICAS_MAX + 1));
+    }
+}

@@ -1,0 +1,121 @@
+//! Runs a statement outside a block again when a failover has aborted it.
+//!
+//! A group that changes its leader loses its locks, and the transactions that held them fail with a `retryable` 40001. Nothing of such a transaction has
+//! committed or ever will, so a statement that was all of it can be run again and takes effect once. It is not run again if it has left something
+//! behind ([`txn::effects`]), or if a part of its answer has been sent; what is only in the output buffer is taken back.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::error::Report;
+use common::ids::Timestamp;
+use common::sqlstate::SqlState;
+use executor::transaction_control::end_implicit;
+
+use crate::wire::client::Client;
+use crate::wire::guard::{Failure, Guard};
+use crate::wire::portal::{Portal, describe};
+
+/// How often a statement is run at most.
+const ATTEMPTS_MAX: u32 = 10;
+/// The pause grows by this with each attempt. It is short because the route to a group waits for the new leader.
+const PAUSE_STEP: Duration = Duration::from_millis(5);
+
+/// How a client has asked for a statement.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Request {
+    /// By a simple query: its rows are described.
+    Simple,
+    /// By Execute, for so many rows at most (0: all). Unless a Sync follows at once, it begins an implicit block.
+    Extended { max_rows: u64, is_last: bool },
+}
+
+impl Client {
+    /// Runs a portal and sends its result.
+    pub(super) async fn answer(&mut self, portal: &mut Portal, request: Request) -> Result<(), Failure> {
+        if self.session.transaction.is_begun() || portal.parameters().is_none() || !self.session.coordinator.has_replicated_groups() {
+            return self.attempt(portal, request).await;
+        }
+        Box::pin(self.answer_with_retries(portal, request)).await
+    }
+
+    async fn answer_with_retries(&mut self, portal: &mut Portal, request: Request) -> Result<(), Failure> {
+        let parameters = portal.parameters().map(<[_]>::to_vec).unwrap_or_default();
+        let guard = portal.take_guard().unwrap_or_else(|| self.guard());
+        if !self.session.notices.is_empty() {
+            self.put_notices();
+        }
+        let (output, effects) = (self.connection.mark(), self.effects());
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            *portal = Portal::new(Arc::clone(&portal.prepared), parameters.clone(), portal.formats.clone()).under(guard.again());
+            let mut result = self.attempt(portal, request).await;
+            // The block that a statement has opened for its rows would commit next, when it is too late to run it again.
+            let is_last = !matches!(request, Request::Extended { is_last: false, .. });
+            if result.is_ok() && is_last && portal.is_done() && self.connection.is_unsent_since(output) {
+                result = self.commit_implicit_block().await;
+            }
+            let may_repeat = matches!(&result, Err(Failure::Statement(report)) if is_failover(report))
+                && attempts < ATTEMPTS_MAX
+                && self.effects() == effects
+                && self.connection.is_unsent_since(output);
+            if !may_repeat {
+                return result;
+            }
+            tracing::debug!(attempts, "a statement is run again after a failover");
+            self.connection.take_back(output);
+            self.undo_attempt(&guard, PAUSE_STEP * attempts).await?;
+        }
+    }
+
+    async fn attempt(&mut self, portal: &mut Portal, request: Request) -> Result<(), Failure> {
+        match request {
+            Request::Simple => {
+                self.start_portal(portal, 0).await?;
+                if let Some(columns) = portal.row_columns() {
+                    describe(&mut self.connection, columns, &portal.formats)?;
+                }
+                self.run_portal(portal, 0).await
+            }
+            Request::Extended { max_rows, is_last } => {
+                // What is sent before the same Sync commits together; a statement that a Sync follows at once needs no block for that.
+                if !is_last {
+                    self.session.open_block(true);
+                }
+                self.run_portal(portal, max_rows).await
+            }
+        }
+    }
+
+    /// Changes with everything that the session does and that no rollback undoes.
+    fn effects(&self) -> (u64, Timestamp) {
+        (self.session.connected.effects.count(), self.session.last_commit)
+    }
+
+    async fn commit_implicit_block(&mut self) -> Result<(), Failure> {
+        if self.session.transaction.is_begun() && !self.session.transaction.is_explicit() {
+            self.end_implicit_block(true).await?;
+        }
+        Ok(())
+    }
+
+    /// Leaves the session as it was before the statement, and pauses within the statement's limits.
+    async fn undo_attempt(&mut self, guard: &Guard, pause: Duration) -> Result<(), Failure> {
+        self.session.statement_failed();
+        end_implicit(&mut self.session, false).await?;
+        self.session.end_transaction_locks().await;
+        self.session.end_notifications(false).await?;
+        self.session.notices.clear();
+        let pausing = async {
+            tokio::time::sleep(pause).await;
+            Ok(())
+        };
+        guard.run(&mut self.connection, pausing).await
+    }
+}
+
+/// Conflicts between transactions are not `retryable`: they are the client's to handle.
+fn is_failover(report: &Report) -> bool {
+    report.retryable && report.sqlstate == SqlState::SERIALIZATION_FAILURE
+}
