@@ -30,7 +30,7 @@ use crate::pending_notifications::Listening;
 use crate::sequences::Sequences;
 use crate::snapshots::{Snapshot, Snapshots};
 use crate::stale_reads::StaleReads;
-use crate::transaction::StatementIds;
+use crate::statement_ids::StatementIds;
 
 /// How a coordinator runs.
 #[derive(Clone, Debug)]

@@ -23,6 +23,7 @@ use common::fail_point;
 use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
 use parking_lot::Mutex;
+use rpc::error::is_lost_answer;
 use rpc::worker_api::{LockWait, Outcome, Vote};
 use schema::schema_view::SchemaView;
 use schema::write_set::WriteSet;
@@ -408,11 +409,11 @@ async fn conclude(coordinator: &Coordinator, transaction: TransactionId, step: S
         let base = coordinator.cache.current().version();
         match coordinator.propose(base, std::slice::from_ref(&change)).await {
             Ok(_) => return Ok(()),
-            Err(error) if is_lost_answer(&error) && coordinator.clock.monotonic().saturating_sub(began) > CATALOG_WAIT => {
+            Err(error) if is_unanswered(&error) && coordinator.clock.monotonic().saturating_sub(began) > CATALOG_WAIT => {
                 return Err(error);
             }
             // To propose it again does no harm.
-            Err(error) if is_lost_answer(&error) => {
+            Err(error) if is_unanswered(&error) => {
                 failure = Some(error);
                 tokio::time::sleep(CATALOG_PAUSE).await;
             }
@@ -429,7 +430,8 @@ fn concurrent_change() -> Report {
     Report::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent schema change")
 }
 
-fn is_lost_answer(error: &Report) -> bool {
+/// Whether the catalog has not answered, whether or not the call has reached it.
+fn is_unanswered(error: &Report) -> bool {
     matches!(error.sqlstate, SqlState::CONNECTION_FAILURE | SqlState::ADMIN_SHUTDOWN)
 }
 

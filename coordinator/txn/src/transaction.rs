@@ -4,7 +4,6 @@
 //! commits in one message, and needs an id only where that group is replicated. What a session knows of BEGIN … COMMIT is [`crate::transaction_block`].
 
 mod commit;
-mod statement_ids;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +20,6 @@ use schema::write_set::{Refusal, RefusalKind, WriteSet};
 use crate::coordinator::Coordinator;
 
 pub use commit::commit_statement;
-pub(crate) use statement_ids::StatementIds;
 
 /// How often a decision is told to a participant that does not answer; then it finds out by itself.
 const DECIDE_ATTEMPTS: u32 = 5;

@@ -20,7 +20,7 @@ pub(crate) struct StatementIds(Mutex<(Range<u64>, Duration)>);
 
 impl StatementIds {
     /// An id that no other transaction has.
-    pub(super) async fn next(&self, coordinator: &Coordinator) -> Result<TransactionId, Report> {
+    pub(crate) async fn next(&self, coordinator: &Coordinator) -> Result<TransactionId, Report> {
         let now = coordinator.clock.monotonic();
         if let Some(id) = self.draw(now) {
             return Ok(id);
