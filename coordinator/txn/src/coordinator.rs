@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
@@ -145,6 +146,8 @@ pub struct Coordinator {
     /// The transactions of this coordinator that have changed the schema and are not ended.
     pub schema_changes: Mutex<HashSet<TransactionId>>,
     public: ArcSwap<CatalogState>,
+    /// Whether that state, or an earlier one, has a replicated group. Every statement asks.
+    has_replicated_groups: AtomicBool,
     sessions: Mutex<HashMap<i32, Arc<ConnectedSession>>>,
     /// Session numbers that are reserved for this coordinator.
     pids: tokio::sync::Mutex<Range<u64>>,
@@ -186,6 +189,7 @@ impl Coordinator {
             planner,
             sequences: Sequences::default(),
             schema_changes: Mutex::default(),
+            has_replicated_groups: AtomicBool::new(is_any_replicated(&public)),
             public: ArcSwap::new(public),
             sessions: Mutex::default(),
             pids: tokio::sync::Mutex::new(0..0),
@@ -203,9 +207,15 @@ impl Coordinator {
             return public;
         }
         self.stale_reads.schema_changed_by(&current);
+        self.has_replicated_groups.fetch_or(is_any_replicated(&current), Ordering::Relaxed);
         let public = current.public_after(&public);
         self.public.store(Arc::clone(&public));
         public
+    }
+
+    /// Whether any group, or the catalog, can change its leader.
+    pub fn has_replicated_groups(&self) -> bool {
+        self.has_replicated_groups.load(Ordering::Relaxed)
     }
 
     /// A timestamp: a snapshot that sees every commit that was acknowledged before this call.
@@ -399,6 +409,10 @@ impl CoordinatorApi for Coordinator {
         }
         Ok(())
     }
+}
+
+fn is_any_replicated(state: &CatalogState) -> bool {
+    state.all_groups().any(|group| group.is_replicated)
 }
 
 /// Session numbers are reserved in runs of this length.

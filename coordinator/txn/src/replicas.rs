@@ -62,14 +62,10 @@ impl Coordinator {
         }
     }
 
-    /// Whether any group, or the catalog, can change its leader.
-    pub fn has_replicated_groups(&self) -> bool {
-        self.cache.current().all_groups().any(|group| group.is_replicated)
-    }
-
     /// Whether a group's commits go through Raft. One that the catalog wants replicated may still be written directly, until a leader reports its members.
     pub(crate) fn runs_raft(&self, group: GroupId) -> bool {
-        self.cache.current().group(group).is_some_and(|group| group.is_replicated && group.members.version > (0, 0))
+        self.has_replicated_groups()
+            && self.cache.current().group(group).is_some_and(|group| group.is_replicated && group.members.version > (0, 0))
     }
 }
 
