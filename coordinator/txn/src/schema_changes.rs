@@ -23,6 +23,7 @@ use common::fail_point;
 use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
 use parking_lot::Mutex;
+use rpc::error::is_lost_answer;
 use rpc::worker_api::{LockWait, Outcome, Vote};
 use schema::schema_view::SchemaView;
 use schema::write_set::WriteSet;
@@ -235,7 +236,7 @@ impl SchemaChanges {
                 Ok(version) => version,
                 Err(error) if error.retryable => {
                     self.changes.lock().shadow = status;
-                    self.coordinator.cache.wait_for(next, CATALOG_WAIT).await?;
+                    self.coordinator.await_next_version(version, error).await?;
                     return Ok(None);
                 }
                 Err(error) => return Err(error),
@@ -363,9 +364,7 @@ impl SchemaChanges {
             }
             match self.coordinator.propose(base, std::slice::from_ref(&change)).await {
                 Ok(_) => return Ok(()),
-                Err(error) if error.retryable => {
-                    self.coordinator.cache.wait_for(CatalogVersion(base.0 + 1), CATALOG_WAIT).await?;
-                }
+                Err(error) if error.retryable => self.coordinator.await_next_version(base, error).await?,
                 Err(error) => return Err(error),
             }
         }
@@ -405,13 +404,16 @@ fn as_made(before: &CatalogState, change: &Change) -> Change {
 /// Proposes what nobody can object to until it is made.
 async fn conclude(coordinator: &Coordinator, transaction: TransactionId, step: Step) -> Result<(), Report> {
     let change = Change::OfTransaction(transaction, step);
-    let mut failure = None;
+    let (mut failure, began) = (None, coordinator.clock.monotonic());
     for _ in 0..ATTEMPTS_MAX {
         let base = coordinator.cache.current().version();
         match coordinator.propose(base, std::slice::from_ref(&change)).await {
             Ok(_) => return Ok(()),
+            Err(error) if is_unanswered(&error) && coordinator.clock.monotonic().saturating_sub(began) > CATALOG_WAIT => {
+                return Err(error);
+            }
             // To propose it again does no harm.
-            Err(error) if is_lost_answer(&error) => {
+            Err(error) if is_unanswered(&error) => {
                 failure = Some(error);
                 tokio::time::sleep(CATALOG_PAUSE).await;
             }
@@ -428,7 +430,8 @@ fn concurrent_change() -> Report {
     Report::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent schema change")
 }
 
-fn is_lost_answer(error: &Report) -> bool {
+/// Whether the catalog has not answered, whether or not the call has reached it.
+fn is_unanswered(error: &Report) -> bool {
     matches!(error.sqlstate, SqlState::CONNECTION_FAILURE | SqlState::ADMIN_SHUTDOWN)
 }
 
@@ -470,7 +473,7 @@ async fn outcome(coordinator: &Coordinator, id: TransactionId, participants: &[G
     let votes = votes.ok()?;
     let is_lost = |vote: &Vote| matches!(vote, Vote::Forbidden | Vote::Forgotten | Vote::Decided(Outcome::Aborted));
     let is_committed = |vote: &Vote| matches!(vote, Vote::Decided(Outcome::Committed(_)));
-    // Votes alone decide nothing: a worker that is not named here, where a serializable transaction has only read, may have refused its own.
+    // Votes alone decide nothing: a group that is not named here, where a serializable transaction has only read, may have refused its own.
     match (votes.iter().any(is_lost), votes.iter().any(is_committed)) {
         (true, _) => Some(Step::Discard),
         (false, true) => Some(Step::Finish),
