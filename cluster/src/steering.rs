@@ -92,16 +92,24 @@ fn log_reachability(replica: &Replica, silent: &mut Vec<WorkerId>) {
 }
 
 /// Takes a step towards the wanted replicas, or reports the members. Answers whether there may be another step at once.
+///
+/// A step is taken only from a state that has the present members. An older one may want a replica that an earlier leader has removed, and whose
+/// votes and log are gone.
 async fn change_members(replica: &Replica, view: &View, state: &CatalogState, group: &Group) -> bool {
+    let Some(members) = replica.members() else { return false };
     let peer = |worker| Peer { worker, address: state.worker(worker).map(|known| known.address.clone()).unwrap_or_default() };
     let wanted: BTreeMap<ReplicaId, Peer> = group.wanted.iter().map(|wanted| (wanted.id, peer(wanted.worker))).collect();
-    match tokio::time::timeout(CHANGE_WAIT, replica.step_towards(&wanted)).await {
-        Ok(Ok(false)) => {}
-        Ok(Ok(true)) => return true,
-        Ok(Err(error)) => tracing::debug!(replica = %replica.key(), %error, "the membership was not changed"),
-        Err(_) => return false,
+    if members == group.members {
+        match tokio::time::timeout(CHANGE_WAIT, replica.step_towards(&wanted)).await {
+            Ok(Ok(false)) => {}
+            Ok(Ok(true)) => return true,
+            Ok(Err(error)) => {
+                tracing::debug!(replica = %replica.key(), %error, "the membership was not changed");
+                return false;
+            }
+            Err(_) => return false,
+        }
     }
-    let Some(members) = replica.members() else { return false };
     let has_retired = group.retiring.iter().any(|retiring| !members.voters.contains(retiring) && !members.learners.contains(retiring));
     if members != group.members || has_retired {
         let reported = tokio::time::timeout(REPORT_WAIT, view.catalog().report_members(group.id, group.epoch, members)).await;

@@ -8,6 +8,7 @@ use std::cell::{Cell, OnceCell};
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::rc::Rc;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use tokio::task::AbortHandle;
@@ -26,6 +27,10 @@ pub trait Simulation {
     fn preempted(&self);
     /// Whether this bug is injected.
     fn has_bug(&self, bug: InjectedBug) -> bool;
+    /// Whether a node stands still. If so, the task is woken when the node goes on.
+    fn is_paused(&self, node: SimulatedNode, task: &Waker) -> bool;
+    /// How many seconds a node's clock counts in a true one.
+    fn clock_rate(&self, node: SimulatedNode) -> f64;
 }
 
 /// A safeguard inside a node that a simulation can take out, to show that it notices.
@@ -74,7 +79,13 @@ pub fn as_node<T>(node: Option<SimulatedNode>, work: impl FnOnce() -> T) -> T {
 /// Runs a future as the work of a node.
 pub async fn in_node<F: Future>(node: Option<SimulatedNode>, future: F) -> F::Output {
     let mut future = pin!(future);
-    poll_fn(|context| as_node(node, || future.as_mut().poll(context))).await
+    let is_paused = |task: &Waker| SIMULATION.with(|slot| slot.get().zip(node).is_some_and(|(it, node)| it.is_paused(node, task)));
+    poll_fn(|context| if is_paused(context.waker()) { Poll::Pending } else { as_node(node, || future.as_mut().poll(context)) }).await
+}
+
+/// The rate of the clock of the node at work; `None` outside of a simulation.
+pub fn clock_rate() -> Option<f64> {
+    SIMULATION.with(|slot| Some(slot.get()?.clock_rate(current_node()?)))
 }
 
 /// The time that work takes which blocks. No time outside of a simulation, where it passes by itself.

@@ -15,7 +15,7 @@ use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use openraft::{Instant, ServerState};
 use storage::Frame;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Mutex, mpsc, watch};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
 use crate::raft::{LEASE, Metrics, Payload, Types, Vote};
@@ -62,11 +62,13 @@ impl std::fmt::Debug for Leadership {
 
 impl Leadership {
     /// Begins a term under a vote that Raft has committed for this replica.
-    pub(crate) async fn begin(raft: Raft, vote: Vote, ended: CancellationToken) -> Result<Arc<Self>, Deposed> {
+    pub(crate) async fn begin(raft: Raft, vote: Vote, proposing: &Arc<Mutex<()>>, ended: CancellationToken) -> Result<Arc<Self>, Deposed> {
+        let proposing = Arc::clone(proposing).lock_owned().await;
         let term = Arc::new(Term { metrics: raft.metrics(), raft, vote, ended });
         let ((queue, frames), (applied_sender, applied)) = (mpsc::unbounded_channel(), watch::channel(Ticket::default()));
         let running = Arc::clone(&term);
         common::tasks::spawn("leadership", async move {
+            let _proposing = proposing;
             let _end = running.ended.clone().drop_guard();
             tokio::select! {
                 biased;
@@ -76,8 +78,9 @@ impl Leadership {
             }
         });
         let leadership = Arc::new(Self { term, queue: (Ticket::default(), queue).into(), applied });
+        let first = leadership.propose([Frame::new()]);
         if !simulation::has_bug(InjectedBug::LeaderServesEarly) {
-            leadership.applied(leadership.propose([Frame::new()])).await?;
+            leadership.applied(first).await?;
         }
         Ok(leadership)
     }
@@ -145,13 +148,16 @@ impl Drop for Leadership {
 
 impl Term {
     fn is_current(&self, metrics: &Metrics) -> bool {
-        metrics.vote == self.vote && metrics.state == ServerState::Leader && metrics.running_state.is_ok()
+        // The metrics have the vote as it is on the disk, where it may not be committed yet.
+        metrics.vote.leader_id == self.vote.leader_id && metrics.state == ServerState::Leader && metrics.running_state.is_ok()
     }
 
-    /// Since the last message was sent that a majority has answered under this vote.
+    /// Since the last message was sent that a majority has answered under this vote. The only voter is a majority by itself.
     fn lease_age(&self) -> Option<Duration> {
         let metrics = self.metrics.borrow_watched();
-        metrics.last_quorum_acked.filter(|_| self.is_current(&metrics)).map(|sent| sent.into_inner().elapsed())
+        let is_alone = metrics.membership_config.membership().get_joint_config().iter().flatten().all(|voter| *voter == metrics.id);
+        let age = if is_alone { Some(Duration::ZERO) } else { metrics.last_quorum_acked.map(|sent| sent.into_inner().elapsed()) };
+        age.filter(|_| self.is_current(&metrics))
     }
 
     /// Returns when the vote has changed, or the lease has lapsed for too long.

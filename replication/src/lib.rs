@@ -14,7 +14,7 @@
 //! | `machine` | applying entries to the engine |
 //! | `network`, `snapshots` | messages to other replicas; sending and receiving snapshots |
 //! | [`recovery`] | making a replica the only member of its group, offline |
-//! | `raft` | the types, the runtime and the timing that `openraft` is given |
+//! | `raft`, `clock` | the types, the runtime, the timing and the clock that `openraft` is given |
 //!
 //! Invariants:
 //! - A group begins with data that is not in its log, so a new replica always begins with a snapshot.
@@ -22,6 +22,7 @@
 //! - A follower grants no vote within the election timeout of its leader's last message, nor that soon after its own start. The leader's lease is
 //!   shorter than that by a fifth, which covers clocks whose rates differ by as much.
 
+mod clock;
 mod journal;
 pub mod leadership;
 mod log_store;

@@ -13,15 +13,15 @@ use common::ids::{LogPosition, Timestamp, WorkerId};
 use common::simulation::{self, InjectedBug};
 use common::sqlstate::SqlState;
 use openraft::async_runtime::WatchReceiver;
-use openraft::{LogIdOptionExt, ServerState, Snapshot};
+use openraft::{Instant as _, LogIdOptionExt, ServerState, Snapshot};
 use parking_lot::Mutex;
 use rpc::error::RpcError;
 use rpc::host_api::{Closed, Transport};
 use storage::Engine;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::members::Commits;
+use crate::clock::Instant;
 use crate::leadership::Leadership;
 use crate::log_store::LogStore;
 use crate::machine::{Data, Handle, Machine};
@@ -70,6 +70,8 @@ pub struct Replica {
     announced: Mutex<Announced>,
     announcements: AtomicU64,
     commits: Mutex<Commits>,
+    /// Held by the task of a [`Leadership`], so that no proposal of one term comes after the first entry of the next.
+    proposing: Arc<tokio::sync::Mutex<()>>,
     stop: CancellationToken,
 }
 
@@ -95,10 +97,23 @@ impl Replica {
         let network = Network { links: Arc::clone(&links), machine: Arc::clone(&machine) };
         let config = Arc::new(raft::config().validate().map_err(failure)?);
         let raft = Box::pin(Raft::new(key.id.0, config, network, log.clone(), Handle(Arc::clone(&machine)))).await.map_err(failure)?;
-        let (is_leaving, incoming, announced, announcements, commits, stop) = Default::default();
+        let (is_leaving, incoming, announced, announcements, commits, proposing, stop) = Default::default();
         let opened = Instant::now();
-        let replica =
-            Arc::new(Self { key, raft, machine, log, links, opened, is_leaving, incoming, announced, announcements, commits, stop });
+        let replica = Arc::new(Self {
+            key,
+            raft,
+            machine,
+            log,
+            links,
+            opened,
+            is_leaving,
+            incoming,
+            announced,
+            announcements,
+            commits,
+            proposing,
+            stop,
+        });
         let running = Arc::clone(&replica);
         common::tasks::spawn("replica", async move {
             if let Some(Err(error)) = running.stop.run_until_cancelled(running.tend()).await {
@@ -139,7 +154,7 @@ impl Replica {
         loop {
             let vote = Some(changes.borrow_watched().clone()).filter(|now| now.state == ServerState::Leader).map(|now| now.vote);
             match vote {
-                Some(vote) => match Leadership::begin(self.raft.clone(), vote, self.stop.child_token()).await {
+                Some(vote) => match Leadership::begin(self.raft.clone(), vote, &self.proposing, self.stop.child_token()).await {
                     Ok(leadership) => return leadership,
                     Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
                 },

@@ -45,6 +45,8 @@ pub(crate) enum Climate {
     Vanishing,
     /// Syncs fail often.
     FailingSyncs,
+    /// Replicated nodes fail one after another, over a good network and good disks.
+    Failovers,
 }
 
 /// The generator, and the weather. Clones share it.
@@ -81,6 +83,9 @@ impl Chance {
         let any = self.choose_any();
         match climate {
             Climate::Any => any,
+            Climate::Failovers => {
+                Weather { delay_ms_max: any.delay_ms_max.min(3), disk_ms_max: any.disk_ms_max.min(2), ..Weather::default() }
+            }
             Climate::Restarts => Weather { crash_per_million: 4_000, crash_every_ms: 1_500, disk_death_per_million: 3_000, ..any },
             Climate::FailingSyncs => Weather { sync_error_per_million: 50_000, ..any },
             Climate::Vanishing => Weather {

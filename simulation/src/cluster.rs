@@ -1,4 +1,5 @@
-//! The simulated cluster: a catalog, some workers and some coordinators, each of which can die at any step and begin another life.
+//! The simulated cluster, each node of which can die at any step and begin another life: a catalog, some workers and some coordinators, or the
+//! [`nodes`](crate::replicated::nodes) of a replicated cluster.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use catalog::client::CatalogCache;
 use catalog::service::CatalogService;
 use catalog::store::Store;
+use clap::ValueEnum;
 use common::clock::{Clock, SystemClock};
 use common::error::Report;
 use common::simulation::{SimulatedNode, in_node};
@@ -29,11 +31,12 @@ use crate::disk::{DiskOwner, SimulatedDisk};
 use crate::network::{Link, Network, Place, Restart};
 use crate::plants::Plant;
 use crate::registry::Registry;
+use crate::replicated::nodes::{self, Nodes};
 use crate::worker_client::Directory;
 
 /// How many workers and coordinators there are.
 pub(crate) const WORKERS: u32 = 3;
-pub(crate) const COORDINATORS: u32 = 2;
+const COORDINATORS: u32 = 2;
 /// Small, so that logs and memtables are full often.
 const SEGMENT_BYTES: u64 = 32 << 10;
 const MEMTABLE_BYTES_MAX: usize = 12 << 10;
@@ -43,12 +46,25 @@ const START_PAUSE: Duration = Duration::from_millis(500);
 /// After a failed sync, until somebody restarts the node.
 const BROKEN_PAUSE_MS: u64 = 3_000;
 
+/// What a seed begins with.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub(crate) enum Topology {
+    /// A catalog, three workers and two coordinators, with one copy of everything.
+    Unreplicated,
+    /// Three nodes with three copies of everything.
+    Replicated,
+    /// Three nodes with one copy of everything, which are asked for more while things go wrong.
+    Growing,
+}
+
 /// The cluster.
 pub(crate) struct Cluster {
+    pub(crate) topology: Topology,
+    pub(crate) nodes: Nodes,
     pub(crate) network: Arc<Network>,
     pub(crate) registry: Arc<Registry>,
     clock: Arc<dyn Clock>,
-    catalog_files: [CatalogFile; 2],
+    pub(crate) catalog_files: [CatalogFile; 2],
     coordinators: Mutex<BTreeMap<Place, (SimulatedNode, Arc<Dispatcher>)>>,
 }
 
@@ -66,6 +82,7 @@ impl DiskOwner for Owner {
     fn is_broken(&self) {
         let (network, place, node) = (Arc::clone(&self.network), self.place, self.network.at(self.place));
         let pause = network.chance.millis(BROKEN_PAUSE_MS);
+        network.note_broken(place);
         network.trace.note("broken", [0; 3], || format!("{place:?}"));
         common::simulation::as_node(None, || {
             common::tasks::spawn("restart_broken", async move {
@@ -84,23 +101,55 @@ impl DiskOwner for Owner {
 
 impl Cluster {
     /// Starts all nodes, in fine weather.
-    pub(crate) async fn start(network: Arc<Network>, restarts: mpsc::UnboundedReceiver<Restart>) -> Result<Arc<Self>, Report> {
+    pub(crate) async fn start(
+        topology: Topology,
+        network: Arc<Network>,
+        restarts: mpsc::UnboundedReceiver<Restart>,
+    ) -> Result<Arc<Self>, Report> {
         let cluster = Arc::new(Self {
+            topology,
+            nodes: Nodes::default(),
             network,
             registry: Arc::default(),
             clock: Arc::new(SystemClock::new()),
             catalog_files: Default::default(),
             coordinators: Mutex::default(),
         });
-        for place in places() {
+        common::tasks::spawn("restarts", Arc::clone(&cluster).restart(restarts));
+        if topology != Topology::Unreplicated {
+            return nodes::found(&cluster).await.map(|()| cluster);
+        }
+        for place in cluster.places() {
             if let Place::Worker(_) = place {
-                let owner = Owner { network: Arc::clone(&cluster.network), place };
-                cluster.network.add_disk(place, SimulatedDisk::new(cluster.network.chance.clone(), Arc::new(owner)));
+                cluster.add_disk(place);
             }
             cluster.begin(place).await?;
         }
-        common::tasks::spawn("restarts", Arc::clone(&cluster).restart(restarts));
         Ok(cluster)
+    }
+
+    /// Gives a place an empty disk.
+    pub(crate) fn add_disk(&self, place: Place) {
+        let owner = Owner { network: Arc::clone(&self.network), place };
+        self.network.add_disk(place, SimulatedDisk::new(self.network.chance.clone(), Arc::new(owner)));
+    }
+
+    /// All places.
+    pub(crate) fn places(&self) -> Vec<Place> {
+        match self.topology {
+            Topology::Unreplicated => {
+                [Place::Catalog].into_iter().chain((1..=WORKERS).map(Place::Worker)).chain(self.entrances()).collect()
+            }
+            Topology::Replicated | Topology::Growing => self.nodes.places(),
+        }
+    }
+
+    /// The places that serve clients.
+    pub(crate) fn entrances(&self) -> Vec<Place> {
+        match self.topology {
+            Topology::Unreplicated => (1..=COORDINATORS).map(Place::Coordinator).collect(),
+            Topology::Replicated | Topology::Growing => self.nodes.places(),
+        }
     }
 
     /// A coordinator that is there, and its life.
@@ -111,7 +160,8 @@ impl Cluster {
 
     /// Whether all nodes are there.
     pub(crate) fn is_whole(&self) -> bool {
-        places().all(|place| self.network.is_serving(place))
+        self.places().into_iter().all(|place| self.network.is_serving(place))
+            && self.entrances().into_iter().all(|place| self.coordinator(place).is_some())
     }
 
     async fn restart(self: Arc<Self>, mut restarts: mpsc::UnboundedReceiver<Restart>) {
@@ -128,7 +178,8 @@ impl Cluster {
         }
     }
 
-    async fn begin(self: &Arc<Self>, place: Place) -> Result<(), Report> {
+    /// Begins a life, and waits until it serves; not so for a node of a replicated cluster, which may have to wait for others.
+    pub(crate) async fn begin(self: &Arc<Self>, place: Place) -> Result<(), Report> {
         let node = self.network.begin_life(place);
         let (started, starting) = tokio::sync::oneshot::channel();
         let cluster = Arc::clone(self);
@@ -138,6 +189,7 @@ impl Cluster {
                     Place::Catalog => cluster.begin_catalog(),
                     Place::Worker(number) => Box::pin(cluster.begin_worker(number, node)).await,
                     Place::Coordinator(_) => cluster.begin_coordinator(place, node).await,
+                    Place::Node(_) => nodes::begin(&cluster, place, node).await,
                 }
             });
             let begun = begun.await;
@@ -169,22 +221,27 @@ impl Cluster {
         Arc::new(Directory { network: Arc::clone(&self.network), registry: Arc::clone(&self.registry), from })
     }
 
-    async fn begin_worker(&self, number: u32, node: SimulatedNode) -> Result<(), Report> {
-        let place = Place::Worker(number);
-        self.registry.remove_worker(place);
-        let link = Link { from: place, caller: node, to: place };
-        let catalog = self.catalog_of(link);
-        let cache = CatalogCache::start(Arc::clone(&catalog), CancellationToken::new()).await?;
+    /// The disk of a place, as a new life finds it.
+    pub(crate) fn storage(&self, place: Place) -> Result<EngineOptions, Report> {
         let disk = self.network.disk(place).ok_or_else(|| Report::internal("a worker without a disk"))?;
-        let options = EngineOptions {
+        Ok(EngineOptions {
             shards: 2,
             segment_bytes: SEGMENT_BYTES,
             memtable_bytes_max: MEMTABLE_BYTES_MAX,
             base_cache_bytes: CACHE_BYTES,
             column_cache_bytes: CACHE_BYTES,
             disk: Arc::new(disk.after_crash()),
-            ..EngineOptions::new(PathBuf::from(format!("/worker-{number}")))
-        };
+            ..EngineOptions::new(PathBuf::from("/data"))
+        })
+    }
+
+    async fn begin_worker(&self, number: u32, node: SimulatedNode) -> Result<(), Report> {
+        let place = Place::Worker(number);
+        self.registry.remove_worker(place);
+        let link = Link { from: place, caller: node, to: place };
+        let catalog = self.catalog_of(link);
+        let cache = CatalogCache::start(Arc::clone(&catalog), CancellationToken::new()).await?;
+        let options = self.storage(place)?;
         let directory = self.directory_of(link);
         let opened =
             Worker::open(options, format!("worker-{number}"), Environment { catalog, cache, directory, clock: Arc::clone(&self.clock) });
@@ -198,19 +255,21 @@ impl Cluster {
         let link = Link { from: place, caller: node, to: place };
         let catalog = self.catalog_of(link);
         let cache = CatalogCache::start(Arc::clone(&catalog), CancellationToken::new()).await?;
+        let directory = self.directory_of(link);
+        self.serve_clients((place, node), Environment { catalog, cache, directory, clock: Arc::clone(&self.clock) }).map(drop)
+    }
+
+    /// Starts the coordinator of a life.
+    pub(crate) fn serve_clients(&self, (place, node): (Place, SimulatedNode), environment: Environment) -> Result<Arc<Dispatcher>, Report> {
+        let Environment { catalog, cache, directory, clock } = environment;
         let options = CoordinatorOptions { name: format!("coordinator-{}", node.0), ..CoordinatorOptions::default() };
-        let dispatcher = Dispatcher::new(options, catalog, cache, self.directory_of(link), Arc::clone(&self.clock))?;
+        let dispatcher = Dispatcher::new(options, catalog, cache, directory, clock)?;
         let coordinator = &dispatcher.coordinator;
         let stop = CancellationToken::new();
         common::tasks::spawn("keep_alive", keep_transactions_alive(Arc::clone(coordinator), stop.clone()));
         common::tasks::spawn("schema_changes", tend_schema_changes(Arc::clone(coordinator), stop.clone()));
         common::tasks::spawn("oldest_snapshot", tell_oldest(Arc::clone(coordinator), stop));
-        self.coordinators.lock().insert(place, (node, dispatcher));
-        Ok(())
+        self.coordinators.lock().insert(place, (node, Arc::clone(&dispatcher)));
+        Ok(dispatcher)
     }
-}
-
-/// All places.
-pub(crate) fn places() -> impl Iterator<Item = Place> {
-    std::iter::once(Place::Catalog).chain((1..=WORKERS).map(Place::Worker)).chain((1..=COORDINATORS).map(Place::Coordinator))
 }

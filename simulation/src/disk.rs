@@ -1,6 +1,6 @@
 //! A disk in memory, on which a crash takes what was not synced: all of it, a part of it, or nothing, in any order, torn anywhere.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -279,8 +279,9 @@ impl Disk for SimulatedDisk {
     fn list(&self, directory: &Path) -> io::Result<Vec<String>> {
         self.check()?;
         let state = self.state.lock();
-        let inside = state.names.keys().filter(|path| path.parent() == Some(directory));
-        Ok(inside.filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned())).collect())
+        // A directory exists as long as it has a file.
+        let inside: BTreeSet<_> = state.names.keys().filter_map(|path| path.strip_prefix(directory).ok()?.iter().next()).collect();
+        Ok(inside.into_iter().map(|name| name.to_string_lossy().into_owned()).collect())
     }
 
     fn create_dir(&self, _: &Path) -> io::Result<()> {

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use futures::FutureExt;
 use tokio::runtime::Runtime;
 
-use crate::cluster::Cluster;
-use crate::{Arguments, interposed, scenario};
+use crate::cluster::{Cluster, Topology};
+use crate::{Arguments, interposed, replicated, scenario};
 
 /// A seed may take this long, in its own time.
 const SEED_LIMIT: Duration = Duration::from_secs(600);
@@ -108,7 +109,8 @@ impl Totals {
 fn options(arguments: &Arguments) -> String {
     let climate = arguments.climate.to_possible_value().map_or_else(String::new, |name| format!("--climate {} ", name.get_name()));
     let plant = arguments.plant.and_then(|plant| Some(format!("--plant {} ", plant.to_possible_value()?.get_name())));
-    climate + &plant.unwrap_or_default()
+    let topology = arguments.cluster.to_possible_value().map_or_else(String::new, |name| format!("--cluster {} ", name.get_name()));
+    topology + &climate + &plant.unwrap_or_default()
 }
 
 fn start(arguments: &Arguments, runtime: &Runtime, cluster: &Arc<Cluster>, seed: u64) -> std::io::Result<(i32, PipeReader)> {
@@ -144,7 +146,13 @@ fn one(arguments: &Arguments, runtime: &Runtime, cluster: &Arc<Cluster>, seed: u
     cluster.network.chance.reseed(seed);
     cluster.network.set_plant(arguments.plant);
     cluster.network.trace.begin(arguments.trace);
-    let done = runtime.block_on(async { tokio::time::timeout(SEED_LIMIT, Box::pin(scenario::run(cluster, arguments.climate))).await });
+    let done = runtime.block_on(async {
+        let run = match cluster.topology {
+            Topology::Unreplicated => scenario::run(cluster, arguments.climate).boxed_local(),
+            Topology::Replicated | Topology::Growing => replicated::run(cluster, arguments.climate).boxed_local(),
+        };
+        tokio::time::timeout(SEED_LIMIT, run).await
+    });
     match done {
         Ok(Ok(passed)) => {
             tell(writer, &format!("{:016x} {}", cluster.network.trace.hash(), passed.transactions));

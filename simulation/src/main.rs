@@ -5,6 +5,7 @@
 //! ([`interposed`]), the [`network`] (as an implementation of `rpc`'s traits), the workers' [`disk`]s. [`chance`] decides how long each message and each sync takes, what gets lost, and
 //! who dies at which step; [`workload`] is what clients do, [`scenario`] one seed from beginning to end, [`history`] what must hold of what the clients
 //! saw, [`counters`] of what is read in the middle of a commit. [`plants`] are faults that show that the simulation finds faults.
+//! [`replicated`] runs the same clients against nodes that replicate by Raft.
 //!
 //! It is a crate of its own, above all others, because it needs the insides of all kinds of nodes at once (`tests` sees only the finished binary),
 //! and because it is the one place that stands in for functions of the C library, which takes unsafe code.
@@ -13,6 +14,7 @@
 //! simulation --seeds 100000 --from 1 --jobs 2      many seeds
 //! simulation --from 4711 --seeds 1 --trace         one again, with all that happens
 //! simulation --seeds 500 --plant sync-lies         with a planted fault
+//! simulation --seeds 500 --cluster replicated      with Raft
 //! ```
 #![allow(clippy::print_stdout, reason = "this is a program for a terminal")]
 
@@ -27,6 +29,7 @@ mod interposed;
 mod network;
 mod plants;
 mod registry;
+mod replicated;
 mod scenario;
 mod session;
 mod trace;
@@ -40,8 +43,8 @@ use std::sync::Arc;
 use clap::Parser;
 
 use crate::chance::{Chance, Climate};
-use crate::cluster::Cluster;
-use crate::network::{Hooks, Network, Place};
+use crate::cluster::{Cluster, Topology};
+use crate::network::{Hooks, Network};
 use crate::plants::Plant;
 use crate::session::Connection;
 use crate::trace::Trace;
@@ -70,6 +73,9 @@ pub(crate) struct Arguments {
     /// Runs each seed twice, and compares what has happened.
     #[arg(long)]
     twice: bool,
+    /// What each seed begins with.
+    #[arg(long, value_enum, default_value_t = Topology::Unreplicated)]
+    cluster: Topology,
     /// Which kinds of trouble there are.
     #[arg(long, value_enum, default_value_t = Climate::Any)]
     climate: Climate,
@@ -80,9 +86,7 @@ pub(crate) struct Arguments {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    if std::env::var_os("RUST_LOG").is_some() {
-        tracing_subscriber::fmt().with_env_filter(tracing_subscriber::EnvFilter::from_default_env()).init();
-    }
+    trace::log(&std::env::var("RUST_LOG").unwrap_or_default());
     interposed::seed(0);
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -91,7 +95,7 @@ fn main() -> ExitCode {
     let (network, restarts) = Network::new(Chance::new(0), Trace::new());
     common::simulation::install(Rc::new(Hooks(Arc::clone(&network))));
     let cluster = runtime.block_on(async {
-        let cluster = Cluster::start(network, restarts).await.map_err(|error| error.to_string())?;
+        let cluster = Cluster::start(arguments.cluster, network, restarts).await.map_err(|error| error.to_string())?;
         prepare(&cluster).await?;
         Ok::<_, String>(cluster)
     });
@@ -108,11 +112,11 @@ fn failed(why: &str) -> ExitCode {
 
 /// Makes the tables, and lets each coordinator plan each kind of statement, so that seeds find it done.
 async fn prepare(cluster: &Arc<Cluster>) -> Result<(), String> {
-    for (number, statements) in
-        (1..=cluster::COORDINATORS).map(|n| (n, if n == 1 { [workload::tables(), counters::tables()].concat() } else { Vec::new() }))
-    {
-        let connection = Connection::open(cluster, Place::Coordinator(number), &[]).map_err(|error| error.to_string())?;
-        for text in statements.iter().map(String::as_str).chain(workload::WARM_UP) {
+    let own = if cluster.topology == Topology::Unreplicated { counters::tables() } else { replicated::relations::tables() };
+    let mut statements = [workload::tables(), own].concat();
+    for place in cluster.entrances() {
+        let connection = Connection::open(cluster, place, &[]).map_err(|error| error.to_string())?;
+        for text in std::mem::take(&mut statements).iter().map(String::as_str).chain(workload::WARM_UP) {
             match connection.run(text).await {
                 Some(Ok(_)) => {}
                 Some(Err(error)) => return Err(format!("{text}: {error} {:?}", error.detail)),
@@ -120,5 +124,5 @@ async fn prepare(cluster: &Arc<Cluster>) -> Result<(), String> {
             }
         }
     }
-    Ok(())
+    if cluster.topology == Topology::Replicated { replicated::grow(cluster).await } else { Ok(()) }
 }

@@ -5,10 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::Arc;
+use std::task::Waker;
 use std::time::Duration;
 
 use common::error::Report;
 use common::simulation::{InjectedBug, SimulatedNode, Simulation, as_node};
+use futures::StreamExt;
+use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use rpc::error::RpcError;
 use rpc::worker_api::Answer;
@@ -26,6 +29,11 @@ use crate::trace::Trace;
 const BROKEN_MS_MAX: u64 = 4_000;
 /// How long a node that died stays away, at most.
 const AWAY_MS_MAX: u64 = 6_000;
+const REPLICATED_AWAY_MS_MAX: u64 = 2_500;
+/// Items of a stream that are on their way.
+const STREAMED_MAX: usize = 2;
+/// Between attempts to send an item of a stream over a cut.
+const RESEND: Duration = Duration::from_millis(200);
 
 /// Where a node is, through all its lives.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -33,6 +41,8 @@ pub(crate) enum Place {
     Catalog,
     Worker(u32),
     Coordinator(u32),
+    /// One with all roles, in a replicated cluster.
+    Node(u32),
 }
 
 impl Place {
@@ -41,6 +51,7 @@ impl Place {
             Self::Catalog => 0,
             Self::Worker(number) => u64::from(number),
             Self::Coordinator(number) => 100 + u64::from(number),
+            Self::Node(number) => 200 + u64::from(number),
         }
     }
 }
@@ -59,8 +70,14 @@ struct Nodes {
     serving: BTreeSet<SimulatedNode>,
     tasks: BTreeMap<SimulatedNode, Vec<AbortHandle>>,
     disks: BTreeMap<Place, SimulatedDisk>,
-    /// Pairs that do not hear each other.
+    /// The second of each pair does not hear the first.
     cut: BTreeSet<(Place, Place)>,
+    /// Those that stand still, and their tasks that want to run.
+    paused: BTreeMap<SimulatedNode, Vec<Waker>>,
+    /// The rates of clocks that are not true.
+    rates: BTreeMap<SimulatedNode, f64>,
+    /// Those whose disk has failed to sync.
+    broken: BTreeSet<SimulatedNode>,
 }
 
 /// The network and the nodes that are on it.
@@ -158,6 +175,12 @@ impl Network {
 
     /// Ends a life: nothing of it happens any more. It begins another one some time later.
     pub(crate) fn kill(&self, place: Place) {
+        let away_ms_max = if matches!(place, Place::Node(_)) { REPLICATED_AWAY_MS_MAX } else { AWAY_MS_MAX };
+        self.kill_for(place, self.chance.millis(if self.chance.permille(300) { 50 } else { away_ms_max }));
+    }
+
+    /// Likewise, and the next life begins `after` this time.
+    pub(crate) fn kill_for(&self, place: Place, after: Duration) {
         let tasks = {
             let mut nodes = self.nodes.lock();
             let Some(node) = nodes.living.remove(&place) else { return };
@@ -169,15 +192,20 @@ impl Network {
         };
         self.trace.note("dies", [place.number(), 0, 0], || format!("{place:?}"));
         tasks.iter().for_each(AbortHandle::abort);
-        let after = self.chance.millis(if self.chance.permille(300) { 50 } else { AWAY_MS_MAX });
         // Nobody listens any more at the very end.
         let _ended = self.restarts.send(Restart { place, after });
     }
 
     /// Two places stop hearing each other, or hear each other again.
     pub(crate) fn cut(&self, a: Place, b: Place, is_cut: bool) {
-        self.trace.note("cut", [a.number(), b.number(), u64::from(is_cut)], || format!("{a:?} {b:?} {is_cut}"));
-        let pair = (a.min(b), a.max(b));
+        self.cut_one_way(a, b, is_cut);
+        self.cut_one_way(b, a, is_cut);
+    }
+
+    /// What one place sends to another is lost, or arrives again.
+    pub(crate) fn cut_one_way(&self, from: Place, to: Place, is_cut: bool) {
+        self.trace.note("cut", [from.number(), to.number(), u64::from(is_cut)], || format!("{from:?} → {to:?} {is_cut}"));
+        let pair = (from, to);
         let cut = &mut self.nodes.lock().cut;
         if is_cut {
             cut.insert(pair)
@@ -186,13 +214,74 @@ impl Network {
         };
     }
 
-    /// Everybody hears everybody.
+    /// Everybody runs, and hears everybody.
     pub(crate) fn mend(&self) {
         self.nodes.lock().cut.clear();
+        let paused = std::mem::take(&mut self.nodes.lock().paused);
+        paused.into_values().flatten().for_each(Waker::wake);
     }
 
-    fn is_cut(&self, link: Link) -> bool {
-        self.nodes.lock().cut.contains(&(link.from.min(link.to), link.from.max(link.to)))
+    fn is_cut(&self, from: Place, to: Place) -> bool {
+        self.nodes.lock().cut.contains(&(from, to))
+    }
+
+    /// No task of that life runs until [`Self::mend`]; its clock goes on.
+    pub(crate) fn pause(&self, place: Place) {
+        self.trace.note("pauses", [place.number(), 0, 0], || format!("{place:?}"));
+        if let Some(node) = self.at(place) {
+            self.nodes.lock().paused.entry(node).or_default();
+        }
+    }
+
+    /// Sets how many seconds the clock of a life counts in a true one.
+    pub(crate) fn set_rate(&self, node: SimulatedNode, rate: f64) {
+        self.nodes.lock().rates.insert(node, rate);
+    }
+
+    /// Notes that a sync of the disk at that place has failed.
+    pub(crate) fn note_broken(&self, place: Place) {
+        let node = self.at(place);
+        self.nodes.lock().broken.extend(node);
+    }
+
+    /// Whether a life has no reason to fail: it goes on, and so does its disk.
+    pub(crate) fn is_sound(&self, node: SimulatedNode) -> bool {
+        !self.is_dead(node) && !self.nodes.lock().broken.contains(&node)
+    }
+
+    /// At the called node: the stream that the caller gets for one of this node. It stalls over a cut, and breaks when this node dies.
+    pub(crate) fn stream<T: Send + 'static>(
+        self: &Arc<Self>,
+        link: Link,
+        mut items: BoxStream<'static, Answer<T>>,
+    ) -> BoxStream<'static, Answer<T>> {
+        let (network, (sender, received)) = (Arc::clone(self), mpsc::channel(STREAMED_MAX));
+        common::tasks::spawn("stream", async move {
+            loop {
+                let item = tokio::select! {
+                    biased;
+                    () = sender.closed() => return,
+                    item = items.next() => item,
+                };
+                tokio::time::sleep(network.chance.delay()).await;
+                while network.is_cut(link.to, link.from) {
+                    tokio::time::sleep(RESEND).await;
+                }
+                let is_last = item.is_none();
+                if sender.send(item).await.is_err() || is_last {
+                    return;
+                }
+            }
+        });
+        let next = move |received: Option<mpsc::Receiver<Option<Answer<T>>>>| async move {
+            let mut received = received?;
+            let lost = || RpcError::ConnectionLost { peer: format!("{:?}", link.to), cause: "connection reset".to_owned() };
+            match received.recv().await {
+                Some(item) => item.map(|item| (item, Some(received))),
+                None => Some((Err(lost().into()), None)),
+            }
+        };
+        futures::stream::unfold(Some(received), next).boxed()
     }
 
     /// A step at which either side may die.
@@ -208,7 +297,7 @@ impl Network {
 
     fn fate(&self, link: Link, name: &str) -> Fate {
         let (chance, weather) = (&self.chance, self.chance.weather());
-        let is_cut = self.is_cut(link);
+        let is_cut = self.is_cut(link.from, link.to);
         Fate {
             request: chance.delay(),
             is_request_lost: is_cut || chance.permille(weather.lost_permille),
@@ -294,7 +383,7 @@ impl Network {
         });
         self.step(link);
         tokio::time::sleep(fate.answer).await;
-        if !fate.is_answer_lost && !self.is_cut(link) && !self.is_dead(called) {
+        if !fate.is_answer_lost && !self.is_cut(link.to, link.from) && !self.is_dead(called) {
             // Who has stopped waiting needs no answer.
             let _gone = answer.send(result);
         }
@@ -341,8 +430,18 @@ impl Simulation for Hooks {
         let plant = match bug {
             InjectedBug::CommitVisibleInPart => Plant::CommitVisibleInPart,
             InjectedBug::FailedSyncAborts => Plant::FailedSyncAborts,
-            InjectedBug::LeaseNeverExpires | InjectedBug::LeaderServesEarly | InjectedBug::VotesAfterRestart => return false,
+            InjectedBug::LeaseNeverExpires => Plant::LeaseNeverExpires,
+            InjectedBug::LeaderServesEarly => Plant::LeaderServesEarly,
+            InjectedBug::VotesAfterRestart => Plant::VotesAfterRestart,
         };
         self.0.plant() == Some(plant)
+    }
+
+    fn is_paused(&self, node: SimulatedNode, task: &Waker) -> bool {
+        self.0.nodes.lock().paused.get_mut(&node).map(|tasks| tasks.push(task.clone())).is_some()
+    }
+
+    fn clock_rate(&self, node: SimulatedNode) -> f64 {
+        self.0.nodes.lock().rates.get(&node).copied().unwrap_or(1.0)
     }
 }

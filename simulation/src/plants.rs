@@ -33,4 +33,12 @@ pub(crate) enum Plant {
     CommitVisibleInPart,
     /// A worker takes a commit or a prepare whose sync has failed for aborted.
     FailedSyncAborts,
+    /// A leader serves without a majority's answers.
+    LeaseNeverExpires,
+    /// A new leader serves before it has applied what its predecessors had committed.
+    LeaderServesEarly,
+    /// A replica that has just started grants votes, whatever it had promised before.
+    VotesAfterRestart,
+    /// The rates of the nodes' clocks differ by more than a lease allows.
+    ClocksDiverge,
 }

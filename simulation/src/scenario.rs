@@ -7,7 +7,7 @@ use std::time::Duration;
 use rpc::worker_api::WorkerApi;
 
 use crate::chance::{Climate, Weather};
-use crate::cluster::{Cluster, WORKERS, places};
+use crate::cluster::{Cluster, WORKERS};
 use crate::counters;
 use crate::history::History;
 use crate::network::Place;
@@ -17,7 +17,7 @@ use crate::workload::{self, BALANCE, CODES, Client, KEYS, Plan};
 /// How long things go wrong at most.
 const TROUBLE_MS_MAX: u64 = 20_000;
 /// From then on, how long clients may take.
-const CLIENTS_LIMIT: Duration = Duration::from_secs(90);
+pub(crate) const CLIENTS_LIMIT: Duration = Duration::from_secs(90);
 /// And how long nodes may take to be back.
 const WHOLE_LIMIT: Duration = Duration::from_secs(60);
 /// Until then every transaction must have its outcome everywhere.
@@ -72,7 +72,8 @@ pub(crate) async fn run(cluster: &Arc<Cluster>, climate: Climate) -> Result<Pass
     Ok(Passed { transactions: history.committed() })
 }
 
-async fn whole(cluster: &Arc<Cluster>) -> Result<(), String> {
+/// Waits until all nodes are back.
+pub(crate) async fn whole(cluster: &Arc<Cluster>) -> Result<(), String> {
     let back = async {
         while !cluster.is_whole() {
             tokio::time::sleep(Duration::from_millis(200)).await;
@@ -89,7 +90,7 @@ async fn crashes(cluster: Arc<Cluster>) {
     }
     loop {
         tokio::time::sleep(network.chance.millis(2 * every)).await;
-        let places: Vec<Place> = places().collect();
+        let places = cluster.places();
         network.kill(*network.chance.pick(&places));
     }
 }
@@ -102,7 +103,7 @@ async fn cuts(cluster: Arc<Cluster>) {
     }
     loop {
         tokio::time::sleep(network.chance.millis(2 * every)).await;
-        let places: Vec<Place> = places().collect();
+        let places = cluster.places();
         let (a, b) = (*network.chance.pick(&places), *network.chance.pick(&places));
         network.cut(a, b, true);
         tokio::time::sleep(network.chance.millis(CUT_MS_MAX)).await;
@@ -111,15 +112,15 @@ async fn cuts(cluster: Arc<Cluster>) {
 }
 
 /// A client that nothing gets in the way of.
-struct Probe(Connection);
+pub(crate) struct Probe(Connection);
 
 impl Probe {
-    fn new(cluster: &Arc<Cluster>) -> Result<Self, String> {
+    pub(crate) fn new(cluster: &Arc<Cluster>) -> Result<Self, String> {
         let settings = [("lock_timeout", PROBE_LOCK_TIMEOUT)];
-        Connection::open(cluster, Place::Coordinator(1), &settings).map(Self).map_err(|error| format!("no connection at the end: {error}"))
+        Connection::open(cluster, cluster.entrances()[0], &settings).map(Self).map_err(|error| format!("no connection at the end: {error}"))
     }
 
-    async fn run(&self, text: &str) -> Result<Table, String> {
+    pub(crate) async fn run(&self, text: &str) -> Result<Table, String> {
         match self.0.run(text).await {
             Some(Ok(table)) => Ok(table),
             Some(Err(error)) => Err(format!("{text}: {}: {error}", error.sqlstate)),
@@ -137,6 +138,11 @@ async fn nothing_remains(cluster: &Arc<Cluster>) -> Result<(), String> {
             return Err(format!("somebody still waits for a lock: {waits:?}"));
         }
     }
+    no_lock_remains(cluster).await
+}
+
+/// Every row of the workload can be written.
+pub(crate) async fn no_lock_remains(cluster: &Arc<Cluster>) -> Result<(), String> {
     let probe = Probe::new(cluster)?;
     probe.run("begin").await?;
     for key in KEYS {
@@ -154,7 +160,7 @@ async fn nothing_remains(cluster: &Arc<Cluster>) -> Result<(), String> {
 }
 
 /// The lists, once everything else has been looked at.
-async fn final_state(cluster: &Arc<Cluster>, has_plans: bool) -> Result<BTreeMap<u32, Vec<u32>>, String> {
+pub(crate) async fn final_state(cluster: &Arc<Cluster>, has_plans: bool) -> Result<BTreeMap<u32, Vec<u32>>, String> {
     let probe = Probe::new(cluster)?;
     probe.run("begin isolation level repeatable read").await?;
     let (mut lists, mut sum, mut owners) = (BTreeMap::new(), 0, BTreeMap::new());

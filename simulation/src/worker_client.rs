@@ -4,9 +4,7 @@ use std::future::Future;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId};
-use futures::StreamExt;
 use rpc::directory::WorkerDirectory;
 use rpc::error::RpcError;
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
@@ -15,14 +13,10 @@ use rpc::worker_api::{
     LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadAt, StorageTask,
     UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
-use tokio::sync::mpsc;
 
 use crate::network::{Link, Network};
 use crate::plants::Plant;
 use crate::registry::Registry;
-
-/// Batches that are on their way.
-const BATCHES_MAX: usize = 2;
 
 /// The workers as one node sees them.
 pub(crate) struct Directory {
@@ -93,35 +87,8 @@ impl WorkerApi for Client {
 
     async fn fragment(&self, mut request: FragmentRequest) -> Answer<BatchStream> {
         request.context.at = self.read_at(request.context.at);
-        let peer = format!("{:?}", self.link.to);
-        let opened = self.call("fragment", |worker| async move {
-            let mut batches = worker.fragment(request).await?;
-            let (sent, received) = mpsc::channel(BATCHES_MAX);
-            // Ends with the node.
-            common::tasks::spawn("batches", async move {
-                while let Some(batch) = batches.next().await {
-                    if sent.send(Some(batch)).await.is_err() {
-                        return;
-                    }
-                }
-                let _gone = sent.send(None).await;
-            });
-            Ok(received)
-        });
-        let received = opened.await?;
-        let lost = move || -> Report { RpcError::ConnectionLost { peer: peer.clone(), cause: "connection reset".to_owned() }.into() };
-        let batches = futures::stream::unfold(Some(received), move |received| {
-            let lost = lost.clone();
-            async move {
-                let mut received = received?;
-                match received.recv().await {
-                    Some(Some(batch)) => Some((batch, Some(received))),
-                    Some(None) => None,
-                    None => Some((Err(lost()), None)),
-                }
-            }
-        });
-        Ok(batches.boxed())
+        let (network, link) = (Arc::clone(&self.network), self.link);
+        self.call("fragment", move |worker| async move { Ok(network.stream(link, worker.fragment(request).await?)) }).await
     }
 
     async fn lock(&self, mut request: LockRequest) -> Answer<Vec<LockedRow>> {

@@ -8,9 +8,8 @@ use common::sqlstate::SqlState;
 use common::{error::Report, ids::TransactionId};
 
 use crate::chance::{Chance, Climate};
-use crate::cluster::{COORDINATORS, Cluster};
+use crate::cluster::Cluster;
 use crate::history::{Event, Fate, History, Level, Record};
-use crate::network::Place;
 use crate::session::{Connection, Table};
 
 /// The keys of lists and accounts: each worker owns some.
@@ -60,6 +59,8 @@ pub(crate) const WARM_UP: [&str; 12] = [
 pub(crate) struct Plan {
     pub(crate) clients: u64,
     pub(crate) transactions: u64,
+    /// Before each transaction.
+    pub(crate) pause_ms_max: u64,
     /// `None`: each transaction has its own.
     pub(crate) level: Option<Level>,
     /// Whether there are statements whose plan is made each time, which takes longer than all the rest.
@@ -75,6 +76,7 @@ impl Plan {
         let any = Self {
             clients: 2 + chance.below(4),
             transactions: 2 + chance.below(5),
+            pause_ms_max: 200,
             has_plans: chance.permille(100),
             has_counters: chance.permille(100),
             keys: *chance.pick(&[2, 3, 6]),
@@ -136,7 +138,7 @@ impl Client {
     pub(crate) async fn run(self) {
         let mut connection = None;
         for _ in 0..self.plan.transactions {
-            tokio::time::sleep(self.chance().millis(200)).await;
+            tokio::time::sleep(self.chance().millis(self.plan.pause_ms_max)).await;
             let current = match connection.take() {
                 Some(current) => current,
                 None => self.connect().await,
@@ -155,7 +157,7 @@ impl Client {
         let level = self.plan.level.unwrap_or(Level::ReadCommitted).sql();
         let settings = [("deadlock_timeout", deadlock), ("lock_timeout", lock), ("default_transaction_isolation", level)];
         loop {
-            let place = Place::Coordinator(1 + u32::try_from(self.chance().below(u64::from(COORDINATORS))).unwrap_or(0));
+            let place = *self.chance().pick(&self.cluster.entrances());
             if let Ok(connection) = Connection::open(&self.cluster, place, &settings) {
                 return connection;
             }
@@ -369,7 +371,7 @@ fn index(number: u64) -> usize {
 }
 
 /// Whether a commit that failed so may have happened.
-fn is_unknown(error: &Report) -> bool {
+pub(crate) fn is_unknown(error: &Report) -> bool {
     error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN
         || error.sqlstate.as_str().starts_with("08")
         || error.sqlstate.as_str().starts_with("57P")

@@ -5,6 +5,8 @@ use std::process::{Command, Output};
 
 /// For how many seconds seeds run, by environment.
 const SECONDS: &str = "PARTITA_SIMULATION_SECONDS";
+/// What the simulation says when a group has two leaders.
+const TWO_LEASES: &str = "hold the lease of group";
 
 /// Runs the program; no test waits for its seeds for longer than some minutes.
 fn simulate(arguments: &str) -> Output {
@@ -115,4 +117,45 @@ fn a_failed_sync_that_counts_as_an_abort_is_found() {
 #[test]
 fn a_commit_whose_sync_fails_has_one_outcome() {
     passes("--seeds 100 --climate failing-syncs");
+}
+
+#[test]
+fn replicated_seeds_pass() {
+    let seconds = std::env::var(SECONDS).ok().and_then(|seconds| seconds.parse().ok()).unwrap_or(20u64) / 4;
+    for cluster in ["replicated", "growing"] {
+        passes(&format!("--seeds 1000000 --seconds {seconds} --cluster {cluster}"));
+    }
+}
+
+#[test]
+fn a_replicated_seed_is_the_same_each_time() {
+    passes("--seeds 2 --twice --cluster growing");
+}
+
+/// As [`finds`], among failovers, and for the right reason.
+fn finds_in_failovers(plant: &str, reasons: &[&str]) {
+    let output = simulate(&format!("--seeds 5000 --seconds 300 --plant {plant} --cluster replicated --climate failovers"));
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.code() == Some(1) && reasons.iter().any(|reason| text.contains(reason)), "{plant} was not found: {text}");
+    println!("{text}");
+}
+
+#[test]
+fn a_lease_that_never_expires_is_found() {
+    finds_in_failovers("lease-never-expires", &[TWO_LEASES]);
+}
+
+#[test]
+fn a_promise_that_a_restart_forgets_is_found() {
+    finds_in_failovers("votes-after-restart", &[TWO_LEASES]);
+}
+
+#[test]
+fn clocks_that_diverge_too_far_are_found() {
+    finds_in_failovers("clocks-diverge", &[TWO_LEASES]);
+}
+
+#[test]
+fn a_leader_that_serves_before_it_has_caught_up_is_found() {
+    finds_in_failovers("leader-serves-early", &["FAILED"]);
 }

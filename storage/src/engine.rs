@@ -330,6 +330,7 @@ impl Engine {
     /// Shows readers the outcome of a prepared transaction (its commit timestamp, or `None`) whose [`Record::Decide`] cannot be appended now.
     /// Nothing durable follows from it: the record is still to be appended.
     pub fn assume_decided(&self, id: TransactionId, outcome: Option<Timestamp>) {
+        self.shared.last_timestamp.fetch_max(outcome.map_or(0, |at| at.0), Ordering::AcqRel);
         self.shared.transactions.assume_decided(id, outcome);
     }
 
@@ -348,7 +349,7 @@ impl Engine {
         self.segment_bytes
     }
 
-    /// The highest timestamp in any record ever.
+    /// The highest timestamp in any record ever, and of any commit that is [assumed](Self::assume_decided).
     pub fn last_timestamp(&self) -> Timestamp {
         Timestamp(self.shared.last_timestamp.load(Ordering::Acquire))
     }

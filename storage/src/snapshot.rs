@@ -8,7 +8,7 @@
 //! | 1 | its [`Kind`] |
 //! | number | the shard; 0 for `Begin`, `Log` and `End` |
 //! | rest | pairs of byte strings, each with its length before it |
-//! | 4 | CRC-32 of all bytes before, little-endian |
+//! | 4 | CRC-32 of all bytes before, little-endian; it goes on from that of the chunk before, so that none can be left out or repeated |
 
 mod export;
 mod import;
@@ -41,6 +41,7 @@ enum Kind {
 }
 
 /// A chunk that is being written.
+#[derive(Default)]
 struct Chunk(Vec<u8>);
 
 impl Chunk {
@@ -59,18 +60,26 @@ impl Chunk {
         self.0.len() >= CHUNK_BYTES
     }
 
-    fn finish(mut self) -> Bytes {
-        let crc = crc32fast::hash(&self.0);
+    /// `crc` is the checksum of the chunk before, or 0, and becomes this one's.
+    fn finish(mut self, crc: &mut u32) -> Bytes {
+        *crc = checksum(*crc, &self.0);
         self.0.extend_from_slice(&crc.to_le_bytes());
         self.0.into()
     }
 }
 
+fn checksum(before: u32, body: &[u8]) -> u32 {
+    let mut hasher = crc32fast::Hasher::new_with_initial(before);
+    hasher.update(body);
+    hasher.finalize()
+}
+
 type Pairs = Vec<(Bytes, Bytes)>;
 
-/// `None` for bytes that are no chunk.
-fn decode(chunk: &Bytes) -> Option<(Kind, ShardId, Pairs)> {
-    let (body, _) = chunk.split_last_chunk().filter(|(body, crc)| crc32fast::hash(body) == u32::from_le_bytes(**crc))?;
+/// `None` for bytes that are not the next chunk. `crc` is as for [`Chunk::finish`].
+fn decode(chunk: &Bytes, crc: &mut u32) -> Option<(Kind, ShardId, Pairs)> {
+    let (body, found) = chunk.split_last_chunk().filter(|(body, found)| checksum(*crc, body) == u32::from_le_bytes(**found))?;
+    *crc = u32::from_le_bytes(*found);
     let body = chunk.slice(..body.len());
     let mut reader = Reader::new(&body);
     let number = reader.byte()?;

@@ -6,6 +6,7 @@
 mod horizon;
 mod storage_cleanup;
 
+use std::collections::HashMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +63,8 @@ async fn write_deferred(core: Arc<Core>, stop: CancellationToken) {
 }
 
 async fn release_unclaimed(core: Arc<Core>, stop: CancellationToken) {
+    let mut claimed = HashMap::new();
     while stop.run_until_cancelled(tokio::time::sleep(BLOCKERS)).await.is_some() {
-        stop.run_until_cancelled(core.release_unclaimed()).await;
+        stop.run_until_cancelled(core.release_unclaimed(&mut claimed)).await;
     }
 }

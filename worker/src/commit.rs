@@ -260,6 +260,11 @@ impl Pipeline {
         self.log.is_some()
     }
 
+    /// Whether it was closed. The engine may be another worker's by now.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.stop.is_cancelled()
+    }
+
     /// Fails unless this replica has led the group until now. Asked after a timestamp is taken: every later leader commits above that timestamp.
     pub(crate) async fn confirm(&self) -> Result<(), WorkerError> {
         match &self.log {

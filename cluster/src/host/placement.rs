@@ -45,7 +45,7 @@ impl Host {
     }
 
     /// The replicas that run Raft.
-    pub(super) fn replicas_running(&self) -> Vec<Arc<Replica>> {
+    pub fn replicas_running(&self) -> Vec<Arc<Replica>> {
         let (groups, catalog) = (self.groups.load(), self.catalog.load());
         groups
             .values()
@@ -55,8 +55,17 @@ impl Host {
             .collect()
     }
 
+    /// Whether this process may answer for a group now: it leads, and holds the lease.
+    pub fn leads(&self, group: GroupId) -> bool {
+        match group {
+            GroupId::CATALOG => self.catalog.load().as_ref().is_some_and(|slot| slot.seat.is_serving()),
+            _ => self.groups.load().get(&group).is_some_and(|slot| slot.seat.is_serving()),
+        }
+    }
+
     pub(super) async fn follow_placement(self: Arc<Self>, context: Arc<Context>) {
         let mut versions = context.view.cache.subscribe();
+        self.discard_replaced(&context).await;
         while !self.stop_tasks.is_cancelled() {
             let Some(placed) = self.stop_tasks.run_until_cancelled(self.place(&context, &context.view.cache.current())).await else {
                 return;
@@ -68,6 +77,19 @@ impl Host {
                 tracing::warn!(%error, "the journal could not be trimmed");
             }
             self.stop_tasks.run_until_cancelled(tokio::time::timeout(LOOK, versions.changed())).await;
+        }
+    }
+
+    /// Removes the directory of the founded group if a crash has come between the journal's letting go of it and its removal.
+    async fn discard_replaced(&self, context: &Context) {
+        let (store, state, worker) = (self.store(), context.view.cache.current(), context.peer.worker);
+        let key = ReplicaKey { group: GroupId::founded_by(worker), id: ReplicaId::FIRST };
+        let has_left = state.group(key.group).is_some_and(|group| group.replica_on(worker).is_none_or(|held| held.id != key.id));
+        let Ok(stored) = store.replicas() else { return };
+        let is_replaced = stored.iter().find(|stored| stored.key == key).map_or(has_left, |stored| stored.generation != Some(0));
+        let path = store.root().join(FOUNDED);
+        if is_replaced && store.exists(&path) {
+            store.discard(path).await;
         }
     }
 

@@ -21,10 +21,12 @@ pub struct Export {
     parts: VecDeque<Part>,
     /// Of shard 0.
     metadata: Metadata,
+    /// Of the last chunk.
+    crc: u32,
 }
 
 enum Part {
-    Ready(Bytes),
+    Ready(Chunk),
     Log { files: Arc<LogFiles>, from: LogPosition, to: LogPosition },
     Versions { shard: ShardId, view: Arc<BaseView>, rest: Box<Range<'static, VersionKey, &'static [u8]>> },
     Stale { shard: ShardId, view: Arc<BaseView>, rest: Box<Range<'static, &'static [u8], ()>> },
@@ -46,11 +48,11 @@ impl Export {
         let mut begin = Chunk::new(Kind::Begin, ShardId(0));
         begin.push(&from.0.to_be_bytes(), &state.encode());
         let log = Part::Log { files: Arc::clone(&shared.files), from, to: state.position };
-        let mut export = Self { parts: VecDeque::from([Part::Ready(begin.finish()), log]), metadata: Vec::new() };
+        let mut export = Self { parts: VecDeque::from([Part::Ready(begin), log]), metadata: Vec::new(), crc: 0 };
         for base in checkpointer.bases.values() {
             export.add_base(base)?;
         }
-        export.parts.push_back(Part::Ready(Chunk::new(Kind::End, ShardId(0)).finish()));
+        export.parts.push_back(Part::Ready(Chunk::new(Kind::End, ShardId(0))));
         Ok(export)
     }
 
@@ -60,15 +62,15 @@ impl Export {
         for (name, value) in [(APPLIED, state.applied.0), (NEWEST, state.newest.0), (OLDEST, state.oldest.0)] {
             numbers.push(name.as_bytes(), &value.to_be_bytes());
         }
-        self.parts.push_back(Part::Ready(numbers.finish()));
+        self.parts.push_back(Part::Ready(numbers));
         let (metadata, mut chunk) = (base.metadata()?, Chunk::new(Kind::Metadata, shard));
         for (key, value) in &metadata {
             chunk.push(key, value);
             if chunk.is_full() {
-                self.parts.push_back(Part::Ready(std::mem::replace(&mut chunk, Chunk::new(Kind::Metadata, shard)).finish()));
+                self.parts.push_back(Part::Ready(std::mem::replace(&mut chunk, Chunk::new(Kind::Metadata, shard))));
             }
         }
-        self.parts.push_back(Part::Ready(chunk.finish()));
+        self.parts.push_back(Part::Ready(chunk));
         if shard == ShardId(0) {
             self.metadata = metadata;
         }
@@ -90,15 +92,15 @@ impl Export {
         if !has_more {
             self.parts.pop_front();
         }
-        Ok(Some(chunk))
+        Ok(Some(chunk.finish(&mut self.crc)))
     }
 }
 
 impl Part {
     /// The next chunk, and whether there may be another.
-    fn read(&mut self) -> Result<(Bytes, bool), StorageError> {
+    fn read(&mut self) -> Result<(Chunk, bool), StorageError> {
         match self {
-            Self::Ready(chunk) => Ok((chunk.clone(), false)),
+            Self::Ready(chunk) => Ok((std::mem::take(chunk), false)),
             Self::Log { files, from, to } => {
                 let mut chunk = Chunk::new(Kind::Log, ShardId(0));
                 let frames = if from < to { files.read(*from, CHUNK_BYTES)? } else { Vec::new() };
@@ -108,7 +110,7 @@ impl Part {
                     chunk.push(&[], &body);
                     *from = next;
                 }
-                Ok((chunk.finish(), from < to))
+                Ok((chunk, from < to))
             }
             Self::Versions { shard, view, rest } => fill(Chunk::new(Kind::Versions, *shard), |chunk| {
                 let next = rest.next().transpose().map_err(StorageError::base(&view.path))?;
@@ -122,11 +124,11 @@ impl Part {
 }
 
 /// Adds pairs until the chunk is full or `add` has none left.
-fn fill(mut chunk: Chunk, mut add: impl FnMut(&mut Chunk) -> Result<Option<()>, StorageError>) -> Result<(Bytes, bool), StorageError> {
+fn fill(mut chunk: Chunk, mut add: impl FnMut(&mut Chunk) -> Result<Option<()>, StorageError>) -> Result<(Chunk, bool), StorageError> {
     while !chunk.is_full() {
         if add(&mut chunk)?.is_none() {
-            return Ok((chunk.finish(), false));
+            return Ok((chunk, false));
         }
     }
-    Ok((chunk.finish(), true))
+    Ok((chunk, true))
 }

@@ -32,13 +32,16 @@ pub struct Import {
     segment: Arc<dyn DiskFile>,
     log_start: LogPosition,
     log_end: LogPosition,
+    /// Of the last chunk.
+    crc: u32,
     is_complete: bool,
 }
 
 impl Import {
     /// Begins with the first chunk of a snapshot. Whatever was at that path is removed.
     pub fn begin(disk: Arc<dyn Disk>, path: &Path, first: &Bytes) -> Result<Self, StorageError> {
-        let begin = decode(first).filter(|(kind, ..)| *kind == Kind::Begin).and_then(|(_, _, pairs)| {
+        let mut crc = 0;
+        let begin = decode(first, &mut crc).filter(|(kind, ..)| *kind == Kind::Begin).and_then(|(_, _, pairs)| {
             let (from, state) = pairs.first()?;
             Some((LogPosition(number(from)?), CheckpointState::decode(state)?))
         });
@@ -52,12 +55,12 @@ impl Import {
         let identity = Identity::new(path, LogPosition(0));
         let files = BaseFiles::offline(Arc::clone(&disk), path, identity.id);
         let (directory, bases) = (path.to_path_buf(), BTreeMap::new());
-        Ok(Self { disk, directory, identity, files, bases, state, segment, log_start, log_end: log_start, is_complete: false })
+        Ok(Self { disk, directory, identity, files, bases, state, segment, log_start, log_end: log_start, crc, is_complete: false })
     }
 
     /// Takes the next chunk.
     pub fn add(&mut self, chunk: &Bytes) -> Result<(), StorageError> {
-        let (kind, shard, pairs) = decode(chunk).filter(|_| !self.is_complete).ok_or_else(|| malformed(&self.directory))?;
+        let (kind, shard, pairs) = decode(chunk, &mut self.crc).filter(|_| !self.is_complete).ok_or_else(|| malformed(&self.directory))?;
         match kind {
             Kind::Begin => Err(malformed(&self.directory)),
             Kind::Log => self.add_frames(&pairs),

@@ -20,32 +20,32 @@ fn options(dir: &Path) -> EngineOptions {
     EngineOptions { shards: 4, segment_bytes: 64 << 10, ..EngineOptions::new(dir) }
 }
 
-fn open(dir: &Path) -> Arc<Engine> {
+pub(crate) fn open(dir: &Path) -> Arc<Engine> {
     Engine::open(options(dir)).unwrap()
 }
 
-fn put(key: &str, value: &str) -> Change {
+pub(crate) fn put(key: &str, value: &str) -> Change {
     let (key, value) = (Bytes::copy_from_slice(key.as_bytes()), Bytes::copy_from_slice(value.as_bytes()));
     Change { relation: TABLE, key, value: Some(value), before: None }
 }
 
-fn delete(key: &str) -> Change {
+pub(crate) fn delete(key: &str) -> Change {
     Change { value: None, ..put(key, "") }
 }
 
-fn write(at: u64, changes: Vec<Change>) -> Frame {
+pub(crate) fn write(at: u64, changes: Vec<Change>) -> Frame {
     vec![(SHARD, Record::Write { at: Timestamp(at), changes })]
 }
 
-fn provisional(id: u64, at: u64, changes: Vec<Change>) -> Frame {
+pub(crate) fn provisional(id: u64, at: u64, changes: Vec<Change>) -> Frame {
     vec![(SHARD, Record::Provisional { transaction: TransactionId(id), at: Timestamp(at), changes })]
 }
 
-fn prepare(id: u64, at: u64) -> Frame {
+pub(crate) fn prepare(id: u64, at: u64) -> Frame {
     vec![(SHARD, Record::Prepare { transaction: TransactionId(id), at: Timestamp(at), participants: vec![GroupId(1), GroupId(2)] })]
 }
 
-fn decide(id: u64, outcome: Option<u64>) -> Frame {
+pub(crate) fn decide(id: u64, outcome: Option<u64>) -> Frame {
     vec![(SHARD, Record::Decide { transaction: TransactionId(id), outcome: outcome.map(Timestamp) })]
 }
 
@@ -54,7 +54,7 @@ fn own_writes(id: u64, up_to: u64) -> OwnWrites {
     OwnWrites { transaction: TransactionId(id), up_to: Timestamp(up_to) }
 }
 
-fn get_as(engine: &Engine, key: &str, at: u64, own: Option<u64>) -> String {
+pub(crate) fn get_as(engine: &Engine, key: &str, at: u64, own: Option<u64>) -> String {
     match engine.view(SHARD).get(TABLE, key.as_bytes(), Timestamp(at), own.map(|id| own_writes(id, at))).unwrap() {
         ReadOutcome::Missing => "-".to_owned(),
         ReadOutcome::Row { version: Timestamp::MAX, value } => format!("own={}", String::from_utf8_lossy(&value)),
@@ -68,7 +68,7 @@ fn get(engine: &Engine, key: &str, at: u64) -> String {
 }
 
 /// A scan as text.
-fn scan(engine: &Engine, lo: &str, hi: Option<&str>, reverse: bool, at: u64) -> String {
+pub(crate) fn scan(engine: &Engine, lo: &str, hi: Option<&str>, reverse: bool, at: u64) -> String {
     let mut out = Vec::new();
     let range = ScanRange { relation: TABLE, lo: lo.as_bytes(), hi: hi.map(str::as_bytes), reverse };
     let end = engine

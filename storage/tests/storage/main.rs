@@ -4,3 +4,4 @@ mod basics;
 mod disk_faults;
 mod log;
 mod random;
+mod snapshot;

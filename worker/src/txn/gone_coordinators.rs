@@ -7,17 +7,18 @@
 //! A replicated group promises that others go on within a second when a node fails. So it does not wait that long with a transaction whose locks
 //! somebody waits for: unless a coordinator claims its session at once, an open one is aborted, and a prepared one is resolved.
 
-use crate::txn::participants::Phase;
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::ids::TransactionId;
+use futures::StreamExt;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use rpc::coordinator_api::CoordinatorApi;
 
 use crate::core::Core;
+use crate::txn::participants::Phase;
 
 /// How long one may take to answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(1);
@@ -27,13 +28,15 @@ const BLOCKING_SILENCE: Duration = Duration::from_millis(200);
 const CLAIM_WAIT: Duration = Duration::from_millis(400);
 
 impl Core {
-    /// Ends the transactions that keep others waiting, and whose sessions no coordinator claims.
-    pub(crate) async fn release_unclaimed(self: &Arc<Self>) {
+    /// Ends the transactions that keep others waiting, and whose sessions no coordinator claims. `claimed` says when others were last claimed, so
+    /// that they are not asked about at once again. A claim is no sign of life: the session may have ended the transaction long ago.
+    pub(crate) async fn release_unclaimed(self: &Arc<Self>, claimed: &mut HashMap<TransactionId, Duration>) {
         let now = self.clock.monotonic();
+        claimed.retain(|_, at| now.saturating_sub(*at) < BLOCKING_SILENCE);
         let blockers = self.lock_waits().into_iter().filter(|wait| Duration::from_millis(wait.waited_ms) >= BLOCKING_SILENCE / 2);
         let blockers: HashSet<_> = blockers.flat_map(|wait| wait.blockers).filter_map(|owner| owner.transaction).collect();
         let mut silent: Vec<_> = blockers.into_iter().filter_map(|id| self.participants.get(id)).collect();
-        silent.retain(|participant| now.saturating_sub(participant.heard()) >= BLOCKING_SILENCE);
+        silent.retain(|participant| now.saturating_sub(participant.heard()) >= BLOCKING_SILENCE && !claimed.contains_key(&participant.id));
         if silent.is_empty() {
             return;
         }
@@ -41,7 +44,9 @@ impl Core {
         for participant in silent {
             let core = Arc::clone(self);
             match participant.phase() {
-                _ if participant.heard() > now || !unclaimed.contains(&participant.session()) => participant.hear(self.clock.monotonic()),
+                _ if participant.heard() > now || !unclaimed.contains(&participant.session()) => {
+                    _ = claimed.insert(participant.id, self.clock.monotonic())
+                }
                 Phase::Open if participant.session() != 0 => {
                     tracing::info!(id = %participant.id, "a transaction is aborted: it blocks others, and its coordinator does not answer");
                     common::tasks::spawn("abort", async move { core.abort_unless_prepared(&participant).await });

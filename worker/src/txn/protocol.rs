@@ -174,7 +174,7 @@ impl Core {
             frame.push((TRANSACTIONS_SHARD, Record::Decide { transaction: id, outcome: Some(STAMP) }));
             frame
         } else if plan.is_empty() {
-            let at = self.timestamp().await?;
+            let at = self.confirmed_timestamp().await?;
             self.participants.end(&participant, Outcome::Committed(at));
             return Ok(CommitResponse::Committed(at));
         } else {
@@ -205,13 +205,19 @@ impl Core {
             Planned::Ready(plan) => plan,
         };
         if plan.is_empty() {
-            return Ok(CommitResponse::Committed(self.timestamp().await?));
+            return Ok(CommitResponse::Committed(self.confirmed_timestamp().await?));
         }
         let sizes = std::mem::take(&mut plan.sizes);
         let frame = plan.frame(|changes| Record::Write { at: STAMP, changes });
         let at = self.pipeline.submit(Job::stamped(frame).holding(held, writing)).await?;
         self.sizes.add(&sizes);
         Ok(CommitResponse::Committed(at))
+    }
+
+    /// The timestamp of a commit that writes nothing. No proposal shows that its locks and its checks were the leader's, so the lease must.
+    async fn confirmed_timestamp(&self) -> Result<Timestamp> {
+        let at = self.timestamp().await?;
+        self.pipeline.confirm().await.map(|()| at)
     }
 
     /// See [`rpc::worker_api::WorkerApi::prepare`].
@@ -489,7 +495,7 @@ impl Core {
 
     /// Ends a participant whose decision is not in the log yet.
     fn end_unlogged(&self, participant: &Participant, outcome: Outcome) {
-        if self.engine.transaction_state(participant.id) != TransactionState::Unknown {
+        if !self.pipeline.is_closed() && self.engine.transaction_state(participant.id) != TransactionState::Unknown {
             self.pipeline.defer(decision_frame(participant, outcome));
             // A prepare that this worker does not know to be made may still commit under the next leader.
             if matches!(participant.phase(), Phase::Prepared(_) | Phase::Busy) {

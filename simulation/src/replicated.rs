@@ -1,0 +1,102 @@
+//! One seed of a replicated cluster: real [`cluster::Host`]s with their Raft groups, each with a coordinator, as `partita node` runs them.
+//!
+//! | module | contents |
+//! | --- | --- |
+//! | [`nodes`] | the lives of a node, and the rule that a group has one lease holder at a time |
+//! | [`transport`] | a host at the other end of the simulated network |
+//! | [`nemesis`] | failures of nodes and links, and changes of the membership |
+//! | [`relations`] | clients with foreign keys, an asynchronous index and DDL |
+//! | [`copies`] | at the end, all replicas of a group are the same |
+//!
+//! Heartbeats make idle time expensive, so the end of a seed waits for conditions, and not for a fixed time.
+
+mod copies;
+mod nemesis;
+pub(crate) mod nodes;
+pub(crate) mod relations;
+mod transport;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::objects::ClusterSettings;
+use tokio::time::Instant;
+
+use self::relations::Relations;
+use crate::chance::{Climate, Weather};
+use crate::cluster::{Cluster, Topology};
+use crate::history::History;
+use crate::scenario::{self, CLIENTS_LIMIT, Passed};
+use crate::workload::{Client, Plan};
+
+/// How long things go wrong: at least, and at most so much longer.
+const TROUBLE: Duration = Duration::from_secs(2);
+const TROUBLE_MS_MORE: u64 = 5_000;
+/// How long each condition of the end may take to hold, and the time between looks at it.
+const SETTLE_LIMIT: Duration = Duration::from_secs(40);
+const SETTLE_POLL: Duration = Duration::from_millis(300);
+/// Raft has this many times the messages and writes of one copy, and each is a chance to die.
+const STEPS_FACTOR: u32 = 8;
+
+/// Runs the seed for which the chance was prepared. An error says what must not be.
+pub(crate) async fn run(cluster: &Arc<Cluster>, climate: Climate) -> Result<Passed, String> {
+    tokio::select! {
+        biased;
+        why = cluster.nodes.violated() => Err(why),
+        passed = Box::pin(seed(cluster, climate)) => passed,
+    }
+}
+
+async fn seed(cluster: &Arc<Cluster>, climate: Climate) -> Result<Passed, String> {
+    let (network, chance) = (&cluster.network, &cluster.network.chance);
+    let plan = Plan { clients: 2 + chance.below(3), transactions: 4 + chance.below(6), pause_ms_max: 800, ..Plan::choose(chance, climate) };
+    let mut weather = chance.choose_weather(climate);
+    for often in [&mut weather.crash_per_million, &mut weather.disk_death_per_million, &mut weather.sync_error_per_million] {
+        *often /= STEPS_FACTOR;
+    }
+    network.trace.note("plan", [0; 3], || format!("{plan:?} {weather:?} {:?}", network.plant()));
+    chance.set_weather(weather);
+    nodes::drift(cluster);
+    let (history, relations) = (Arc::<History>::default(), Arc::new(Relations::new(cluster)));
+    let client = |number| Client { cluster: Arc::clone(cluster), history: Arc::clone(&history), number, plan };
+    let mut clients: Vec<_> = (1..=plan.clients).map(|number| common::tasks::spawn("client", client(number).run())).collect();
+    let has_relations = climate != Climate::Failovers && chance.permille(300);
+    if has_relations {
+        clients.extend(relations.start());
+    }
+    let trouble = futures::future::join(nemesis::failures(cluster), nemesis::changes(cluster, climate));
+    _ = tokio::time::timeout(TROUBLE + chance.millis(TROUBLE_MS_MORE), Box::pin(trouble)).await;
+    chance.set_weather(Weather { delay_ms_max: 1, ..Weather::default() });
+    network.mend();
+    network.trace.note("calm", [0; 3], String::new);
+    let ended = tokio::time::timeout(CLIENTS_LIMIT, futures::future::try_join_all(clients)).await;
+    ended.map_err(|_| format!("clients still wait {CLIENTS_LIMIT:?} after the last fault"))?.map_err(|error| error.to_string())?;
+    if cluster.topology == Topology::Growing && cluster.nodes.state()?.cluster_settings().replicas == 1 {
+        grow(cluster).await?;
+    }
+    eventually(async || copies::are_placed(cluster)).await?;
+    eventually(async || scenario::no_lock_remains(cluster).await).await?;
+    history.check(&eventually(async || scenario::final_state(cluster, plan.has_plans).await).await?)?;
+    if has_relations {
+        eventually(async || relations.check().await).await?;
+    }
+    eventually(async || copies::are_level(cluster)).await?.compare()?;
+    Ok(Passed { transactions: history.committed() })
+}
+
+/// Gives everything three copies, in fine weather.
+pub(crate) async fn grow(cluster: &Arc<Cluster>) -> Result<(), String> {
+    eventually(async || nemesis::set_replicas(cluster, ClusterSettings::REPLICAS).await).await?;
+    eventually(async || copies::are_placed(cluster)).await
+}
+
+/// The first success of a check, or its last error.
+async fn eventually<T>(check: impl AsyncFn() -> Result<T, String>) -> Result<T, String> {
+    let deadline = Instant::now() + SETTLE_LIMIT;
+    loop {
+        match check().await {
+            Err(_) if Instant::now() < deadline => tokio::time::sleep(SETTLE_POLL).await,
+            result => return result,
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! The nodes of a replicated cluster. Each life opens a [`Host`], joins, and serves until it is killed, is told to leave, or fails.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::cluster::{Host, HostOptions, View};
+use catalog::state::CatalogState;
+use catalog::store::Store;
+use common::clock::{Clock, SystemClock};
+use common::error::Report;
+use common::ids::{GroupId, WorkerId};
+use common::simulation::{SimulatedNode, as_node};
+use parking_lot::Mutex;
+use rpc::grpc::Membership;
+use tokio::sync::SetOnce;
+use tokio_util::sync::CancellationToken;
+use txn::peers::tell_alive;
+use worker::Environment;
+
+use super::transport::{SimulatedTransport, address};
+use crate::catalog_client::CatalogFile;
+use crate::cluster::Cluster;
+use crate::network::{Link, Place};
+use crate::plants::Plant;
+use crate::scenario;
+
+/// The nodes that a cluster begins with, and the most that it gets.
+const NODES_FIRST: u32 = 3;
+const NODES_MAX: u32 = 5;
+/// Small, so that a replica that was away needs a snapshot, and the journal is trimmed.
+const SEGMENT_BYTES: u64 = 4 << 10;
+const MEMORY_BYTES: usize = 256 << 20;
+/// The rates of clocks: the slowest has a little more than four fifths of the fastest.
+const RATES: [f64; 3] = [0.9, 1.0, 1.1];
+const DIVERGING_RATES: [f64; 2] = [0.35, 1.1];
+/// How far a wall clock is ahead, at most.
+const SKEW_MS_MAX: u64 = 2_000;
+
+/// What outlives the lives of a place.
+#[derive(Clone, Default)]
+struct Directory {
+    /// It has the files of the catalog's first copy.
+    is_founder: bool,
+    /// Once it has joined.
+    id: Option<WorkerId>,
+}
+
+/// A life whose host is open.
+#[derive(Clone)]
+pub(super) struct Life {
+    pub(super) node: SimulatedNode,
+    pub(super) host: Arc<Host>,
+    /// Once it has joined.
+    pub(super) view: Option<View>,
+    /// Tells it to hand over and stop.
+    pub(super) leave: CancellationToken,
+}
+
+/// The nodes.
+#[derive(Default)]
+pub(crate) struct Nodes {
+    directories: Mutex<BTreeMap<Place, Directory>>,
+    /// The last life of each place; it may have ended.
+    lives: Mutex<BTreeMap<Place, Life>>,
+    /// The newest catalog state that was found at any node.
+    newest: Mutex<Option<Arc<CatalogState>>>,
+    violation: SetOnce<String>,
+}
+
+impl Nodes {
+    pub(crate) fn places(&self) -> Vec<Place> {
+        self.directories.lock().keys().copied().collect()
+    }
+
+    /// The worker that the directory at a place is, once it has joined.
+    pub(super) fn id(&self, place: Place) -> Option<WorkerId> {
+        self.directories.lock().get(&place)?.id
+    }
+
+    /// The newest catalog state that any node has seen.
+    pub(super) fn state(&self) -> Result<Arc<CatalogState>, String> {
+        let mut newest = self.newest.lock();
+        let seen: Vec<_> = self.lives.lock().values().filter_map(|life| Some(life.view.as_ref()?.cache.current())).collect();
+        *newest = seen.into_iter().chain(newest.take()).max_by_key(|state| state.version());
+        newest.clone().ok_or_else(|| "no node has seen the catalog".to_owned())
+    }
+
+    /// Ends the seed: this must never be.
+    pub(super) fn violate(&self, why: String) {
+        _ = self.violation.set(why);
+    }
+
+    /// Waits for the first call of [`Self::violate`].
+    pub(super) async fn violated(&self) -> String {
+        self.violation.wait().await.clone()
+    }
+}
+
+/// The life at a place, if it goes on.
+pub(super) fn life(cluster: &Cluster, place: Place) -> Option<Life> {
+    let last = cluster.nodes.lives.lock().get(&place).cloned();
+    last.filter(|life| cluster.network.at(place) == Some(life.node))
+}
+
+/// The places that hold the lease of a group, each by its own clock.
+pub(super) fn lease_holders(cluster: &Cluster, group: GroupId) -> Vec<Place> {
+    let holds =
+        |place: &Place, life: &Life| as_node(Some(life.node), || life.host.leads(group)) && cluster.network.at(*place) == Some(life.node);
+    cluster.nodes.lives.lock().iter().filter(|(place, life)| holds(place, life)).map(|(place, _)| *place).collect()
+}
+
+/// Starts the first nodes, one after another, with one copy of everything.
+pub(crate) async fn found(cluster: &Arc<Cluster>) -> Result<(), Report> {
+    for _ in 0..NODES_FIRST {
+        add(cluster);
+        scenario::whole(cluster).await.map_err(Report::internal)?;
+    }
+    Ok(())
+}
+
+/// Starts one more node, unless there are enough.
+pub(super) fn add(cluster: &Arc<Cluster>) {
+    let places = cluster.nodes.places();
+    let Some(place) = (1..=NODES_MAX).map(Place::Node).find(|place| !places.contains(place)) else { return };
+    cluster.nodes.directories.lock().insert(place, Directory { is_founder: places.is_empty(), id: None });
+    cluster.add_disk(place);
+    cluster.network.begin_life(place);
+    cluster.network.kill_for(place, Duration::ZERO);
+}
+
+/// Kills a node, and replaces its disk by an empty one.
+pub(super) fn wipe(cluster: &Cluster, place: Place) {
+    cluster.network.trace.note("wiped", [0; 3], || format!("{place:?}"));
+    cluster.network.kill(place);
+    cluster.add_disk(place);
+    cluster.nodes.directories.lock().insert(place, Directory::default());
+}
+
+/// Gives the clock of each node that runs a new rate.
+pub(super) fn drift(cluster: &Cluster) {
+    cluster.nodes.places().into_iter().filter_map(|place| cluster.network.at(place)).for_each(|node| choose_rate(cluster, node));
+}
+
+fn choose_rate(cluster: &Cluster, node: SimulatedNode) {
+    let network = &cluster.network;
+    let rates: &[f64] = if network.plant() == Some(Plant::ClocksDiverge) { &DIVERGING_RATES } else { &RATES };
+    network.set_rate(node, *network.chance.pick(rates));
+}
+
+/// Opens the host of a life, and lets it join.
+pub(crate) async fn begin(cluster: &Arc<Cluster>, place: Place, node: SimulatedNode) -> Result<(), Report> {
+    choose_rate(cluster, node);
+    let directory = cluster.nodes.directories.lock().get(&place).cloned().unwrap_or_default();
+    let options = HostOptions {
+        storage: storage::EngineOptions { segment_bytes: SEGMENT_BYTES, ..cluster.storage(place)? },
+        memory_bytes: MEMORY_BYTES,
+        address: address(place),
+        sql_address: String::new(),
+        zone: String::new(),
+        join: (1..=NODES_FIRST).map(|number| address(Place::Node(number))).collect(),
+        runs_catalog: true,
+        is_complete: directory.id.is_some(),
+        replicas: 1,
+        adopt: Vec::new(),
+    };
+    let own_catalog = || {
+        let files = directory.is_founder.then(|| cluster.catalog_files.each_ref().map(CatalogFile::next_life));
+        files.map(|[entries, marks]| Store::open_backends(entries, marks).map_err(Report::from)).transpose()
+    };
+    let transport = Arc::new(SimulatedTransport { cluster: Arc::clone(cluster), from: Link { from: place, caller: node, to: place } });
+    let clock: Arc<dyn Clock> = Arc::new(SkewedClock { truth: SystemClock::new(), ahead: cluster.network.chance.millis(SKEW_MS_MAX) });
+    let opened = Box::pin(Host::open(options, transport, Membership::default(), Arc::clone(&clock), own_catalog)).await;
+    let host = opened.inspect_err(|error| note_failure(cluster, place, node, error))?;
+    let life = Life { node, host, view: None, leave: CancellationToken::new() };
+    let before = cluster.nodes.lives.lock().insert(place, life.clone());
+    drop(before);
+    common::tasks::spawn("node", live(Arc::clone(cluster), place, life, clock));
+    Ok(())
+}
+
+/// A host whose storage fails without a fault of the disk has a bug.
+fn note_failure(cluster: &Cluster, place: Place, node: SimulatedNode, error: &Report) {
+    if cluster.network.is_sound(node) {
+        cluster.nodes.violate(format!("{place:?} has failed: {error} {:?}", error.detail));
+    }
+}
+
+async fn live(cluster: Arc<Cluster>, place: Place, life: Life, clock: Arc<dyn Clock>) {
+    let ended = tokio::select! {
+        biased;
+        error = life.host.failed() => {
+            note_failure(&cluster, place, life.node, &error);
+            Err(error)
+        }
+        ended = Box::pin(serve(&cluster, place, &life, clock)) => ended,
+    };
+    if cluster.network.is_dead(life.node) {
+        return;
+    }
+    cluster.network.trace.note("stops", [0; 3], || format!("{place:?}: {ended:?}"));
+    let has_left = |id| cluster.nodes.state().is_ok_and(|state| state.worker(id).is_some() && state.hosts().all(|host| host.id != id));
+    if cluster.nodes.id(place).is_some_and(has_left) { wipe(&cluster, place) } else { cluster.network.kill(place) }
+}
+
+/// Ends as the process would.
+async fn serve(cluster: &Arc<Cluster>, place: Place, life: &Life, clock: Arc<dyn Clock>) -> Result<(), Report> {
+    let view = Box::pin(life.host.join()).await?;
+    if cluster.network.is_dead(life.node) {
+        return Ok(());
+    }
+    cluster.nodes.directories.lock().entry(place).or_default().id = life.host.id();
+    cluster.nodes.lives.lock().insert(place, Life { view: Some(view.clone()), ..life.clone() });
+    let (cache, directory) = (Arc::clone(&view.cache), Arc::clone(&view.directory));
+    let dispatcher = cluster.serve_clients((place, life.node), Environment { catalog: view.catalog(), cache, directory, clock })?;
+    common::tasks::spawn("alive", tell_alive(Arc::clone(&dispatcher.coordinator), life.leave.clone()));
+    if let Some(error) = life.leave.run_until_cancelled(view.cache.failed()).await {
+        return Err(error);
+    }
+    life.host.leave().await;
+    life.host.shut_down().await;
+    Ok(())
+}
+
+/// A wall clock that is set wrong.
+#[derive(Debug)]
+struct SkewedClock {
+    truth: SystemClock,
+    ahead: Duration,
+}
+
+impl Clock for SkewedClock {
+    fn unix_micros(&self) -> i64 {
+        self.truth.unix_micros() + i64::try_from(self.ahead.as_micros()).unwrap_or(0)
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.truth.monotonic()
+    }
+}

@@ -1,0 +1,126 @@
+//! A host at the other end of the simulated network. A node calls its own host directly, as a process does.
+
+use std::sync::Arc;
+
+use ::cluster::Host;
+use async_trait::async_trait;
+use bytes::Bytes;
+use common::ids::{GroupId, WorkerId};
+use rpc::calls::{CatalogCall, CatalogReply, WorkerCall, WorkerReply};
+use rpc::catalog_api::UpdateStream;
+use rpc::error::RpcError;
+use rpc::host_api::{Addressee, CatalogContext, HostApi, LeaderReply, ReplicaMessage, ReplicaStatus, Transport};
+use rpc::worker_api::{Answer, BatchStream, FragmentRequest};
+
+use super::nodes;
+use crate::cluster::Cluster;
+use crate::network::{Link, Place};
+
+const PREFIX: &str = "node:";
+
+/// The address of a node.
+pub(super) fn address(place: Place) -> String {
+    if let Place::Node(number) = place { format!("{PREFIX}{number}") } else { String::new() }
+}
+
+/// The hosts as one life sees them, and as [`HostApi`] the one that its link leads to.
+pub(super) struct SimulatedTransport {
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) from: Link,
+}
+
+impl std::fmt::Debug for SimulatedTransport {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.from.fmt(f)
+    }
+}
+
+impl Transport for SimulatedTransport {
+    fn host(&self, address: &str) -> Answer<Arc<dyn HostApi>> {
+        let number = address.strip_prefix(PREFIX).and_then(|number| number.parse().ok());
+        let number = number.ok_or_else(|| RpcError::BadAddress { address: address.to_owned(), cause: "no such node".to_owned() })?;
+        Ok(Arc::new(Self { cluster: Arc::clone(&self.cluster), from: Link { to: Place::Node(number), ..self.from } }))
+    }
+
+    fn is_local(&self, other: &str) -> bool {
+        other == address(self.from.from)
+    }
+}
+
+impl SimulatedTransport {
+    fn is_direct(&self) -> bool {
+        self.from.to == self.from.from
+    }
+
+    async fn send<T, W>(&self, name: &'static str, work: impl FnOnce(Arc<Host>) -> W + Send + 'static) -> Answer<T>
+    where
+        T: Send + 'static,
+        W: Future<Output = Answer<T>> + Send + 'static,
+    {
+        let (cluster, link) = (Arc::clone(&self.cluster), self.from);
+        let carried_out = move || async move {
+            let host = nodes::life(&cluster, link.to).ok_or(RpcError::NotServed("host"))?.host;
+            work(host).await
+        };
+        if !self.is_direct() {
+            return self.cluster.network.call(link, name, carried_out).await;
+        }
+        if self.cluster.network.is_dead(link.caller) { std::future::pending().await } else { carried_out().await }
+    }
+}
+
+#[async_trait]
+impl HostApi for SimulatedTransport {
+    async fn call(&self, to: Addressee, call: WorkerCall) -> Answer<WorkerReply> {
+        let name = match call {
+            WorkerCall::Write { .. } => "write",
+            WorkerCall::Commit { .. } => "commit",
+            WorkerCall::Prepare { .. } => "prepare",
+            WorkerCall::Decide { .. } => "decide",
+            WorkerCall::VoteOf { .. } => "vote_of",
+            _ => "call",
+        };
+        self.send(name, move |host| async move { host.call(to, call).await }).await
+    }
+
+    async fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answer<BatchStream> {
+        let (network, link, is_direct) = (Arc::clone(&self.cluster.network), self.from, self.is_direct());
+        let carry = move |batches| if is_direct { batches } else { network.stream(link, batches) };
+        self.send("fragment", move |host| async move { host.fragment(to, request).await.map(carry) }).await
+    }
+
+    async fn call_catalog(&self, context: CatalogContext, call: CatalogCall) -> Answer<CatalogReply> {
+        self.send("call_catalog", move |host| async move { host.call_catalog(context, call).await }).await
+    }
+
+    async fn watch_catalog(&self, context: CatalogContext) -> Answer<UpdateStream> {
+        let (network, link, is_direct) = (Arc::clone(&self.cluster.network), self.from, self.is_direct());
+        let carry = move |updates| if is_direct { updates } else { network.stream(link, updates) };
+        self.send("watch_catalog", move |host| async move { host.watch_catalog(context).await.map(carry) }).await
+    }
+
+    async fn await_leader(&self, group: GroupId) -> Answer<LeaderReply> {
+        let reply = self.send("await_leader", move |host| async move { host.await_leader(group).await }).await;
+        self.check_lease(group);
+        reply
+    }
+
+    async fn replicas(&self, worker: WorkerId) -> Answer<Vec<ReplicaStatus>> {
+        self.send("replicas", move |host| async move { host.replicas(worker).await }).await
+    }
+
+    async fn deliver(&self, message: ReplicaMessage) -> Answer<Bytes> {
+        self.check_lease(message.group);
+        self.send("deliver", move |host| async move { host.deliver(message).await }).await
+    }
+}
+
+impl SimulatedTransport {
+    /// No two nodes may ever hold the lease of one group. This is looked at with each message about the group.
+    fn check_lease(&self, group: GroupId) {
+        let holders = nodes::lease_holders(&self.cluster, group);
+        if holders.len() > 1 {
+            self.cluster.nodes.violate(format!("{holders:?} hold the lease of group {group} at once"));
+        }
+    }
+}
