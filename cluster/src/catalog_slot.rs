@@ -205,7 +205,7 @@ impl CatalogSlot {
         let tenure = self.seat.current()?;
         let service = &tenure.service.service;
         let is_timestamp = matches!(call, CatalogCall::Timestamps { .. });
-        let may_repeat = !matches!(call, CatalogCall::Sequence { call: SequenceCall::GiveBack { .. }, .. });
+        let may_repeat = !matches!(call, CatalogCall::Sequence { call: SequenceCall::GiveBack { .. } | SequenceCall::Set { .. }, .. });
         let reply = match (context.seen.map_or(Ok(()), |seen| service.require_position(seen)), call) {
             (Err(error), _) => Err(error.into()),
             (Ok(()), CatalogCall::Propose { base, changes }) => {

@@ -188,24 +188,24 @@ impl WorkerApi for Worker {
     }
 
     async fn advisory_lock(&self, key: AdvisoryKey, mode: LockMode, wait: LockWait) -> Answer<bool> {
-        self.core.recover_advisory_locks().await;
+        self.core.recover_advisory_locks(&[]).await;
         Ok(self.core.advisory_lock(key, mode, wait).await?)
     }
 
     async fn advisory_unlock(&self, session: i32, key: AdvisoryKey, keep: Option<LockMode>) -> Answer<()> {
-        self.core.recover_advisory_locks().await;
+        self.core.recover_advisory_locks(&[session]).await;
         self.core.advisory_unlock(session, key, keep);
         Ok(())
     }
 
     async fn keep_sessions(&self, sessions: Vec<i32>) -> Answer<()> {
-        self.core.recover_advisory_locks().await;
+        self.core.recover_advisory_locks(&sessions).await;
         self.core.advisory.keep(&sessions, self.core.clock.monotonic());
         Ok(())
     }
 
     async fn end_session(&self, session: i32) -> Answer<()> {
-        self.core.recover_advisory_locks().await;
+        self.core.recover_advisory_locks(&[session]).await;
         self.core.advisory.end(session);
         Ok(())
     }

@@ -3,7 +3,7 @@
 //! A session's locks go when its coordinator says that it has ended, or when the coordinator has not spoken of the session for
 //! [`SILENCE_MAX`]; a coordinator that cannot speak ends the session before that.
 //!
-//! The locks are in memory only. After a restart the worker grants none until it has collected from the coordinators those that are held.
+//! The locks are in memory only. After a restart or a failover the worker grants none until it has collected from the coordinators those that are held.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use rpc::locks::{AdvisoryKey, LockMode, LockWait, ModeSet, WaitLimit};
 
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
-use crate::locks::advisory_holders::{Locked, SILENCE_MAX};
+use crate::locks::advisory_holders::{Collected, Locked, SILENCE_MAX};
 use crate::locks::{Held, LockKey, Owner};
 
 /// Between attempts to collect the locks of a coordinator.
@@ -35,21 +35,33 @@ async fn locks_of(coordinator: &CoordinatorClient) -> Vec<SessionLock> {
 
 impl Core {
     /// Waits until the locks that sessions held before this worker started are theirs again. Every call about advisory locks begins with it.
+    /// One that grants nothing names the `sessions` that it is about, all of one coordinator, and waits only for the locks of that coordinator.
+    pub(crate) async fn recover_advisory_locks(self: &Arc<Self>, sessions: &[i32]) {
+        self.advisory.collecting.call_once(|| _ = common::tasks::spawn("advisory_locks", Arc::clone(self).collect_advisory_locks()));
+        let is_enough =
+            |collected: &Collected| collected.is_complete || sessions.iter().any(|session| collected.sessions.contains(session));
+        // The sender is `self`: it cannot be gone.
+        _ = self.advisory.collected.subscribe().wait_for(is_enough).await;
+    }
+
     /// A coordinator that does not answer within [`SILENCE_MAX`] has ended its holders by then.
-    pub(crate) async fn recover_advisory_locks(self: &Arc<Self>) {
-        let recover = || async {
-            let deadline = *self.advisory.collect_until.get_or_init(|| tokio::time::Instant::now() + SILENCE_MAX);
-            let state = self.cache.current();
-            let coordinators = self.coordinators.clients(state.coordinators().map(|known| (known.name.as_str(), known.address.as_str())));
-            let answers = join_all(coordinators.iter().map(|coordinator| tokio::time::timeout_at(deadline, locks_of(coordinator)))).await;
-            for SessionLock { session, key, mode } in answers.into_iter().flatten().flatten() {
-                let wait = LockWait { session, ..LockWait::FOREVER }.with_limit(WaitLimit::No);
-                if !matches!(self.advisory_lock(key, mode, wait).await, Ok(true)) {
-                    tracing::error!(session, ?key, "two sessions claim an advisory lock");
-                }
+    async fn collect_advisory_locks(self: Arc<Self>) {
+        let state = self.cache.current();
+        let coordinators = self.coordinators.clients(state.coordinators().map(|known| (known.name.as_str(), known.address.as_str())));
+        _ = tokio::time::timeout(SILENCE_MAX, join_all(coordinators.iter().map(|coordinator| self.collect_from(coordinator)))).await;
+        self.advisory.collected.send_replace(Collected { is_complete: true, sessions: HashSet::new() });
+    }
+
+    async fn collect_from(self: &Arc<Self>, coordinator: &CoordinatorClient) {
+        let mut sessions = Vec::new();
+        for SessionLock { session, key, mode } in locks_of(coordinator).await {
+            let wait = LockWait { session, ..LockWait::FOREVER }.with_limit(WaitLimit::No);
+            if !matches!(self.advisory_lock(key, mode, wait).await, Ok(true)) {
+                tracing::error!(session, ?key, "two sessions claim an advisory lock");
             }
-        };
-        self.advisory.recovered.get_or_init(recover).await;
+            sessions.push(session);
+        }
+        self.advisory.collected.send_modify(|collected| collected.sessions.extend(sessions));
     }
 
     /// See [`rpc::worker_api::WorkerApi::advisory_lock`].

@@ -1,12 +1,11 @@
 //! The sessions that hold advisory locks at this worker, and when each was last heard of. [`super::advisory`] serves their requests.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::OnceLock;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, Once};
 use rpc::locks::AdvisoryKey;
-use tokio::sync::OnceCell;
+use tokio::sync::watch;
 
 use crate::locks::Held;
 use crate::txn::participants::DOUBTFUL;
@@ -25,10 +24,17 @@ pub(super) struct Locked {
 #[derive(Debug, Default)]
 pub(crate) struct Advisory {
     pub(super) sessions: Mutex<HashMap<i32, Locked>>,
-    /// Set once the locks from before the start are held again.
-    pub(super) recovered: OnceCell<()>,
-    /// When the wait for coordinators that do not answer ends.
-    pub(super) collect_until: OnceLock<tokio::time::Instant>,
+    /// Starts the task that collects the locks from before the start.
+    pub(super) collecting: Once,
+    pub(super) collected: watch::Sender<Collected>,
+}
+
+/// How far the locks from before the start are held again.
+#[derive(Debug, Default)]
+pub(super) struct Collected {
+    pub(super) is_complete: bool,
+    /// Until then: the holders whose coordinators have answered.
+    pub(super) sessions: HashSet<i32>,
 }
 
 impl Advisory {
