@@ -30,7 +30,7 @@ use storage::{Engine, Frame, Record};
 use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
 
-use crate::host::{CATALOG_ADDRESSES, Context};
+use crate::context::{CATALOG_ADDRESSES, Context};
 use crate::seat::{Seat, Tenure};
 use crate::steering;
 

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use worker::{ReplicatedLog, Worker, WorkerError};
 
 use self::calls::{Follower, Serving};
-use crate::host::Context;
+use crate::context::Context;
 use crate::seat::Seat;
 use crate::steering::{self, DRAIN_FIRST, MOVE_PAUSE, MOVE_PAUSE_MAX};
 

@@ -38,12 +38,12 @@ use worker::Environment;
 use worker::identity::{Description, Identity, Keepers, Registered};
 
 use crate::catalog_slot::{self, CatalogSlot, Surroundings};
+use crate::context::{CATALOG_ADDRESSES, Context, memory_share};
 use crate::group_slot::GroupSlot;
 use crate::view::View;
 
 const CLUSTER: &str = "cluster";
 const WORKER: &str = "worker";
-pub(crate) const CATALOG_ADDRESSES: &str = "catalog_addresses";
 pub(crate) const LOST: &str = "lost";
 /// What stands for the address of a node that has none.
 pub const OWN_ADDRESS: &str = "this process";
@@ -76,47 +76,6 @@ pub struct HostOptions {
     pub replicas: u32,
     /// The directories of further workers of `partita start`, with their groups.
     pub adopt: Vec<(GroupId, PathBuf)>,
-}
-
-/// What the parts of a host share once it has joined.
-pub(crate) struct Context {
-    pub(crate) store: Arc<Store>,
-    pub(crate) transport: Arc<dyn Transport>,
-    pub(crate) view: View,
-    pub(crate) environment: Environment,
-    pub(crate) registered: Arc<Registered>,
-    pub(crate) peer: Peer,
-    pub(crate) leaving: CancellationToken,
-    memory_bytes: usize,
-}
-
-impl std::fmt::Debug for Context {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Context").field("peer", &self.peer).finish_non_exhaustive()
-    }
-}
-
-impl Context {
-    /// Waits until the catalog wants a group replicated.
-    pub(crate) async fn await_replication(&self, group: GroupId) {
-        let mut versions = self.view.cache.subscribe();
-        while !self.view.cache.current().group(group).is_some_and(|group| group.is_replicated) {
-            // The sender lives as long as the cache.
-            _ = versions.changed().await;
-        }
-    }
-
-    /// The memory of a replica that is opened now.
-    pub(crate) fn memory_share(&self) -> usize {
-        memory_share(&self.view, Some(self.peer.worker), self.memory_bytes)
-    }
-}
-
-/// A node holds about as many replicas as each group has copies, unless it is known to hold more.
-fn memory_share(view: &View, worker: Option<WorkerId>, bytes: usize) -> usize {
-    let state = view.cache.current();
-    let held = state.groups().filter(|group| worker.and_then(|worker| group.replica_on(worker)).is_some()).count();
-    bytes / held.max(state.cluster_settings().replicas as usize).max(1)
 }
 
 /// The task of a slot.

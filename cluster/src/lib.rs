@@ -6,6 +6,7 @@
 //! | [`view`] | what any node keeps of the cluster: the catalog's state, and the routes |
 //! | `group_slot` | a replica of a group, and the worker that serves it while it leads |
 //! | `catalog_slot` | a copy of the catalog, and the service that runs while it leads |
+//! | `context` | what the slots share once the host has joined |
 //! | `seat` | the door between calls and whoever serves a group now |
 //! | `steering` | what a leader does beside serving: membership changes, and handing over |
 //! | [`recovery`] | `partita recover` |
@@ -17,6 +18,7 @@
 //! the process only after the lease was confirmed.
 
 mod catalog_slot;
+mod context;
 mod group_slot;
 pub mod host;
 pub mod recovery;

@@ -18,8 +18,8 @@ use storage::Frame;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
+use crate::machine::Raft;
 use crate::raft::{LEASE, Metrics, Payload, Types, Vote};
-use crate::replica::Raft;
 
 /// The largest frame: an entry must fit into one message.
 pub const FRAME_BYTES_MAX: usize = rpc::grpc::MESSAGE_MAX - (8 << 20);

@@ -20,8 +20,7 @@ use serde::{Deserialize, Serialize};
 use storage::{Frame, Record};
 
 use crate::journal::{Journal, put};
-use crate::raft::{Entry, LogId, Types, Vote, blocking, pack, unpack};
-use crate::store::ReplicaKey;
+use crate::raft::{Entry, LogId, ReplicaKey, Types, Vote, blocking, pack, unpack};
 
 /// Durable entries beyond this many bytes are read from the disk when they are needed.
 const CACHE_BYTES: usize = 8 << 20;

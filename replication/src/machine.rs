@@ -204,6 +204,7 @@ impl Machine {
 #[derive(Debug)]
 pub(crate) struct Handle(pub(crate) Arc<Machine>);
 
+pub(crate) type Raft = openraft::Raft<Types, Handle>;
 type Taken = alias::SnapshotOf<Types, Data>;
 
 impl RaftStateMachine<Types> for Handle {

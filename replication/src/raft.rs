@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::error::Report;
-use common::ids::WorkerId;
+use common::ids::{GroupId, ReplicaId, WorkerId};
 use common::sqlstate::SqlState;
 use openraft::{AsyncRuntime, Config, OptionalSend, SnapshotPolicy, StepDownPolicy, TokioRuntime};
 use serde::de::DeserializeOwned;
@@ -52,6 +52,19 @@ impl fmt::Display for Payload {
 impl fmt::Debug for Payload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
+    }
+}
+
+/// Names a replica.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct ReplicaKey {
+    pub group: GroupId,
+    pub id: ReplicaId,
+}
+
+impl fmt::Display for ReplicaKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.group, self.id)
     }
 }
 

@@ -24,14 +24,12 @@ use self::members::Commits;
 use crate::clock::Instant;
 use crate::leadership::Leadership;
 use crate::log_store::LogStore;
-use crate::machine::{Data, Handle, Machine};
+use crate::machine::{Data, Handle, Machine, Raft};
 use crate::network::{Links, Message, Network};
 use crate::progress::{Announced, Progress};
-use crate::raft::{self, Metrics, Peer, SnapshotMeta, Types, VOTE_SILENCE, Vote, blocking, pack, unpack};
+use crate::raft::{self, Metrics, Peer, SnapshotMeta, VOTE_SILENCE, Vote, blocking, pack, unpack};
 use crate::snapshots::Incoming;
 use crate::store::{ReplicaKey, Store, Stored};
-
-pub(crate) type Raft = openraft::Raft<Types, Handle>;
 
 /// Between syncs of the engine, after each of which the log is trimmed.
 const TRIM: Duration = Duration::from_secs(1);

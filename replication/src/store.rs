@@ -9,12 +9,11 @@
 //! A directory under `replicas` that the journal does not name is left over from a crash, and is removed at the start.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use common::error::Report;
-use common::ids::{GroupId, LogPosition, ReplicaId};
+use common::ids::{GroupId, LogPosition};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use storage::disk::Disk;
@@ -22,6 +21,7 @@ use storage::{Engine, EngineOptions, StorageError};
 
 use crate::journal::{Journal, put};
 use crate::log_store::{self, Entries, LogStore};
+pub use crate::raft::ReplicaKey;
 use crate::raft::blocking;
 
 /// The directories in a data directory.
@@ -31,19 +31,6 @@ pub const REPLICAS: &str = "replicas";
 /// The journal's segments are a quarter of an engine's, and it has little metadata to cache.
 const JOURNAL_SEGMENT_PART: u64 = 4;
 const SMALL_MEMORY_BYTES: usize = 16 << 20;
-
-/// Names a replica.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub struct ReplicaKey {
-    pub group: GroupId,
-    pub id: ReplicaId,
-}
-
-impl fmt::Display for ReplicaKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.group, self.id)
-    }
-}
 
 /// What the journal has of a replica beside its log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

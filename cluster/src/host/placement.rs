@@ -13,8 +13,9 @@ use replication::{Peer, Replica, ReplicaKey};
 use storage::Engine;
 use worker::Worker;
 
-use super::{CATALOG_ADDRESSES, Context, Host};
+use super::Host;
 use crate::catalog_slot::CatalogSlot;
+use crate::context::{CATALOG_ADDRESSES, Context};
 use crate::group_slot::GroupSlot;
 use crate::view::catalog_addresses;
 
