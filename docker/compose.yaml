@@ -1,4 +1,5 @@
-# A cluster on one machine: docker compose -f docker/compose.yaml up --build, then psql -h 127.0.0.1 -U postgres
+# A replicated cluster on one machine: docker compose -f docker/compose.yaml up --build
+# Then: psql "host=127.0.0.1,127.0.0.1,127.0.0.1 port=5432,5433,5434 user=postgres"
 name: partita
 
 x-node: &node
@@ -7,66 +8,37 @@ x-node: &node
     context: ..
     dockerfile: docker/Dockerfile
   restart: unless-stopped
-  # A worker writes a checkpoint before it goes.
+  # A node hands its groups over and writes a checkpoint before it goes.
   stop_grace_period: 60s
+  environment:
+    PARTITA_RPC: 0.0.0.0:7400
+    # Only this machine reaches the published ports, and calls between nodes stay in this project's network. Before you publish a port on another
+    # address, set PARTITA_PASSWORD; docs/security.md describes TLS.
+    PARTITA_INSECURE: "true"
+    PARTITA_PASSWORD: ${PARTITA_PASSWORD:-}
 
-x-worker: &worker
-  <<: *node
-  depends_on:
-    catalog:
-      condition: service_healthy
-  healthcheck: &node-health
-    test: ["CMD", "healthy", "node", "7400"]
-    interval: 5s
-    timeout: 3s
-    start_period: 30s
-
+# No node waits for another to be healthy: after a restart, none is before a majority runs.
 services:
-  catalog:
+  node1:
     <<: *node
-    command: ["catalog", "--rpc", "0.0.0.0:7400"]
-    volumes: ["catalog:/var/lib/partita/data"]
-    healthcheck: *node-health
-
-  worker1:
-    <<: *worker
-    command: ["worker", "--rpc", "0.0.0.0:7400", "--join", "catalog:7400", "--advertise", "worker1"]
-    volumes: ["worker1:/var/lib/partita/data"]
-
-  worker2:
-    <<: *worker
-    command: ["worker", "--rpc", "0.0.0.0:7400", "--join", "catalog:7400", "--advertise", "worker2"]
-    volumes: ["worker2:/var/lib/partita/data"]
-
-  worker3:
-    <<: *worker
-    command: ["worker", "--rpc", "0.0.0.0:7400", "--join", "catalog:7400", "--advertise", "worker3"]
-    volumes: ["worker3:/var/lib/partita/data"]
-
-  coordinator:
-    <<: *node
-    command: ["coordinator", "--listen", "0.0.0.0:5432", "--rpc", "0.0.0.0:7400", "--join", "catalog:7400", "--advertise", "coordinator"]
-    # Only this machine reaches the port. Set PARTITA_PASSWORD before you publish it on another address.
+    # With an empty volume it founds a cluster. If it has lost its volume, add "--join", "node2:7400,node3:7400" before you start it.
+    command: ["node", "--advertise", "node1"]
     ports: ["127.0.0.1:5432:5432"]
-    environment:
-      PARTITA_PASSWORD: ${PARTITA_PASSWORD:-}
-    depends_on:
-      catalog:
-        condition: service_healthy
-      worker1:
-        condition: service_healthy
-      worker2:
-        condition: service_healthy
-      worker3:
-        condition: service_healthy
-    healthcheck:
-      test: ["CMD", "healthy", "client", "5432"]
-      interval: 5s
-      timeout: 3s
-      start_period: 30s
+    volumes: ["node1:/var/lib/partita/data"]
+
+  node2:
+    <<: *node
+    command: ["node", "--advertise", "node2", "--join", "node1:7400,node3:7400"]
+    ports: ["127.0.0.1:5433:5432"]
+    volumes: ["node2:/var/lib/partita/data"]
+
+  node3:
+    <<: *node
+    command: ["node", "--advertise", "node3", "--join", "node1:7400,node2:7400"]
+    ports: ["127.0.0.1:5434:5432"]
+    volumes: ["node3:/var/lib/partita/data"]
 
 volumes:
-  catalog:
-  worker1:
-  worker2:
-  worker3:
+  node1:
+  node2:
+  node3:

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Whether a node answers: healthy client PORT (PostgreSQL's port of `start` and `coordinator`), healthy node PORT (calls between nodes).
+# Whether a node answers: healthy client PORT (PostgreSQL's port of `start`, `node` and `coordinator`), healthy node PORT (calls between nodes).
 set -u
 kind=$1
 port=$2

@@ -28,6 +28,7 @@ pub mod anomaly;
 pub mod chaos;
 pub mod check;
 mod dependencies;
+pub mod faults;
 mod graph;
 pub mod run;
 pub mod wide;

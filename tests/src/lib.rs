@@ -1,6 +1,7 @@
 //! What black-box tests share: servers as processes, and clients that look closely.
 //!
 //! - [`partita`]: Partita as one process or as a cluster of processes. [`postgres`]: a PostgreSQL 15 of the tests' own.
+//! - [`nodes`]: a replicated cluster, on a network that can be cut.
 //! - [`process`]: a child process with its log, which can be killed, stopped, frozen and waited for, always with a limit.
 //! - [`client`]: a client of the simple protocol that gives everything that the server says.
 //! - [`differential`]: statements by the tens of thousands that PostgreSQL and Partita are to answer alike.
@@ -20,6 +21,7 @@ pub mod differential;
 pub mod history;
 pub mod isolation;
 pub mod logic;
+pub mod nodes;
 pub mod partita;
 pub mod partita_clauses;
 pub mod pending;

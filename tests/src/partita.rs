@@ -117,7 +117,7 @@ pub struct Coordinator {
     address: Address,
 }
 
-/// A catalog, workers and coordinators, each in a process. Dropping it kills them; the directory stays.
+/// A catalog, workers and coordinators, each in a process, with one copy of everything ([`crate::nodes`] replicates). Dropping it kills them; the directory stays.
 #[derive(Debug)]
 pub struct Cluster {
     directory: PathBuf,
@@ -204,7 +204,7 @@ impl Cluster {
 
 fn start_catalog(directory: &Path, rpc: &str) -> Result<(Process, String), String> {
     let data = directory.join("catalog");
-    start(&["catalog", "--data", data.to_str().unwrap(), "--rpc", rpc], &[], &directory.join("catalog.log"))
+    start(&["catalog", "--data", data.to_str().unwrap(), "--rpc", rpc, "--replicas", "1"], &[], &directory.join("catalog.log"))
 }
 
 fn start_worker(directory: &Path, name: &str, join: &str, environment: &[(&str, &str)]) -> Result<Worker, String> {

@@ -1,4 +1,4 @@
-//! Waiting for a condition, never for a time.
+//! Waiting for a condition, with a limit.
 
 use std::time::Duration;
 
@@ -19,4 +19,9 @@ pub fn until<T>(limit: Duration, mut attempt: impl FnMut() -> Option<T>) -> Opti
         }
         std::thread::sleep(INTERVAL);
     }
+}
+
+/// Lets time pass, where the time itself is part of a scenario: how long a fault lasts, or the pace of a load.
+pub fn pass(time: Duration) {
+    std::thread::sleep(time);
 }

@@ -1,8 +1,11 @@
-//! Histories of concurrent clients over real processes, searched for what the isolation level forbids, while processes are killed and paused.
+//! Histories of concurrent clients over real processes, searched for what the isolation level forbids, while processes are killed, paused
+//! and cut off.
 //!
 //! `PARTITA_HISTORY_SECONDS` says how long clients run (default 20), `PARTITA_HISTORY_SEED` repeats the random choices of a run.
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test fails by panicking, and prints its seed")]
 
+use std::panic::AssertUnwindSafe;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -11,8 +14,11 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tests::client::{Address, Client};
 use tests::history::check::{Told, check};
+use tests::history::faults::{self, Fault, NODES};
 use tests::history::run::{Shared, create_tables, finish, run_client};
 use tests::history::{History, Level, Outcome, chaos};
+use tests::nodes::Nodes;
+use tests::nodes::network::Network;
 use tests::number_from_environment;
 use tests::partita::Cluster;
 use tests::partita_clauses::without_partita_clauses;
@@ -32,8 +38,9 @@ fn histories(addresses: &[Address], clock: &SystemClock, seed: u64, disturb: imp
             .iter()
             .map(|shared| (0..CLIENTS).map(|number| scope.spawn(move || run_client(shared, addresses, number, seed))).collect())
             .collect();
-        disturb();
+        let disturbed = std::panic::catch_unwind(AssertUnwindSafe(disturb));
         stop.store(true, Ordering::Relaxed);
+        disturbed.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         let of_level = clients.into_iter().zip(Level::ALL);
         of_level
             .map(|(clients, level)| {
@@ -85,6 +92,35 @@ fn a_cluster_whose_processes_die_and_stand_still_keeps_what_each_level_promises(
     let histories = finish(histories, cluster.address(), &clock);
     let histories = histories.unwrap_or_else(|told| panic!("seed {seed}: {told}\n{}\n{}", events.join("\n"), cluster.log_end()));
     judge(&histories, seed, &events, || cluster.log_end());
+}
+
+/// Prints each fault with the time that its failover took.
+fn replicated(name: &str, new: impl FnOnce(&Path) -> Nodes, faults: &[Fault]) {
+    let seed = seed(name);
+    let length = Duration::from_secs(number_from_environment("PARTITA_HISTORY_SECONDS", 20));
+    let directory = tempfile::Builder::new().prefix("partita-history-").tempdir().unwrap();
+    let mut nodes = new(directory.path()).grown_to(NODES);
+    let addresses: Vec<Address> = (0..NODES).map(|at| nodes.address(at).clone()).collect();
+    create_tables(&mut nodes.client(0), str::to_owned).unwrap();
+    let clock = SystemClock::new();
+    let histories = histories(&addresses, &clock, seed, || {
+        faults::disturb(&mut nodes, faults, &mut StdRng::seed_from_u64(seed), || clock.monotonic() < length, |event| println!("{event}"));
+    });
+    let histories = finish(histories, &addresses[0], &clock).unwrap_or_else(|told| panic!("seed {seed}: {told}"));
+    judge(&histories, seed, &[], String::new);
+}
+
+#[test]
+fn three_nodes_that_die_and_stand_still_keep_what_each_level_promises() {
+    replicated("three nodes", Nodes::new, &Fault::OF_PROCESSES);
+}
+
+#[test]
+fn three_nodes_that_are_cut_off_keep_what_each_level_promises() {
+    match Network::create(NODES) {
+        Ok(network) => replicated("three nodes on a network", |directory| Nodes::on(directory, network), &Fault::OF_NETWORKS),
+        Err(cause) => tests::skip(&format!("histories under network partitions: they need root, iproute2 and nftables ({cause})")),
+    }
 }
 
 /// The clients and the checker are right: PostgreSQL has no anomaly.

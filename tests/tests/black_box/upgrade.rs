@@ -9,26 +9,26 @@ use tests::client::Address;
 use tests::partita::{Cluster, Partita, command};
 use tests::process::{Process, Signal};
 
-const FORMATS: [&str; 2] = ["format-1", "format-2"];
+const FORMATS: [&str; 3] = ["format-1", "format-2", "format-3"];
 
 fn fixtures() -> PathBuf {
     tests::crate_directory().join("fixtures")
 }
 
-fn unpack(format: &str, name: &str) -> tempfile::TempDir {
+pub(crate) fn unpack(format: &str, name: &str) -> tempfile::TempDir {
     let directory = tempfile::Builder::new().prefix("partita-upgrade-").tempdir().unwrap();
     let archive = fixtures().join(format!("{format}/{name}.tar.gz"));
     assert!(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(directory.path()).status().unwrap().success());
     directory
 }
 
-fn assert_checks(data: &Path) {
+pub(crate) fn assert_checks(data: &Path) {
     let output = command(&["check", "--data", data.to_str().unwrap()]).output().unwrap();
     assert!(output.status.success(), "{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
 }
 
 /// The server answers as the release did that wrote the directory.
-fn assert_answers(format: &str, address: &Address, log: impl Fn() -> String) {
+pub(crate) fn assert_answers(format: &str, address: &Address, log: impl Fn() -> String) {
     let script = r#"psql -X -At -d "$0" -f - < "$1" 2>&1"#;
     let output = Command::new("sh").args(["-c", script, &address.dsn()]).arg(fixtures().join("questions.sql")).output().unwrap();
     let expected = std::fs::read_to_string(fixtures().join(format).join("answers.txt")).unwrap();

@@ -4,6 +4,8 @@
 //! in a shared PostgreSQL, a new process of Partita. A table without a clause has one partition on one worker, and 16 on three (but see [`NOT_SPREAD`]).
 //! On three workers, what the file leaves in its database must then survive pg_dump and psql ([`tests::logic::dump`]).
 //!
+//! `nodes_3::FILE` runs on a new cluster of three replicated nodes: the files of [`REPLICATED`], or all with `PARTITA_LOGIC_NODES=all`.
+//!
 //! The files of SQLite's corpus ([`tests::sqlite_corpus`]), where they are there, are `workers_1::sqlite/FILE` and `workers_3::sqlite/FILE`.
 //!
 //! `slt/pending.txt` names the files that Partita does not pass yet ([`tests::pending`]): `pending::FILE`.
@@ -16,6 +18,7 @@ use std::path::{Path, PathBuf};
 use libtest_mimic::{Failed, Trial};
 use tests::client::Address;
 use tests::logic::{Engine, dump, run_file, update_file};
+use tests::nodes::Nodes;
 use tests::partita::Partita;
 use tests::pending::{Pending, pending};
 use tests::sqlite_corpus;
@@ -31,6 +34,18 @@ const PARTITA_ONLY: &str = "partita/";
 
 /// Directories whose files place their rows themselves, or show the order in which triggers, policies and cursors meet them.
 const NOT_SPREAD: [&str; 5] = [PARTITA_ONLY, "ddl", "roles", "routines", "transactions"];
+
+/// The files that run on replicated nodes unless all are asked for.
+const REPLICATED: [&str; 6] = [
+    "dml/on_conflict.slt",
+    "dml/update.slt",
+    "partita/async_index_changes.slt",
+    "transactions/row_locks.slt",
+    "transactions/savepoints.slt",
+    "transactions/schema_changes.slt",
+];
+/// How often such a file is run if a change of leader, which a busy machine can cause at any moment, has failed one of its transactions.
+const REPLICATED_ATTEMPTS: usize = 3;
 
 pub(crate) fn suite() -> Vec<Trial> {
     let files = files(&tests::crate_directory().join("slt"), "slt");
@@ -54,8 +69,13 @@ fn trials(files: BTreeMap<String, PathBuf>) -> Vec<Trial> {
     for name in pending.keys().filter(|name| name.ends_with(".slt")) {
         assert!(files.contains_key(name), "pending.txt names {name}, which is not there");
     }
+    assert!(REPLICATED.iter().all(|name| files.contains_key(*name)), "a file of {REPLICATED:?} is not there");
+    let replicates_all = std::env::var_os("PARTITA_LOGIC_NODES").is_some_and(|value| value == "all");
     let mut trials = Vec::new();
     for (name, path) in files {
+        if (replicates_all || REPLICATED.contains(&name.as_str())) && !pending.contains_key(&name) {
+            trials.push(replicated_trial(&name, path.clone()));
+        }
         if !name.starts_with(PARTITA_ONLY) {
             trials.push(postgres_trial(&name, path.clone()));
         }
@@ -77,6 +97,21 @@ fn postgres_trial(name: &str, path: PathBuf) -> Trial {
 
 fn partita_trial(name: &str, path: PathBuf, workers: u32) -> Trial {
     Trial::test(format!("workers_{workers}::{name}"), move || passed(&run_on_partita(&path, workers)?))
+}
+
+fn replicated_trial(name: &str, path: PathBuf) -> Trial {
+    Trial::test(format!("nodes_3::{name}"), move || {
+        let mut differences = Vec::new();
+        for _ in 0..REPLICATED_ATTEMPTS {
+            let directory = tempfile::Builder::new().prefix("partita-tests-").tempdir().unwrap();
+            let nodes = Nodes::new(directory.path()).grown_to(3);
+            differences = run_file(&path, nodes.address(2), engine(&path, 3));
+            if !differences.iter().any(|difference| difference.contains("40001")) {
+                break;
+            }
+        }
+        passed(&differences)
+    })
 }
 
 /// The files of SQLite's corpus.

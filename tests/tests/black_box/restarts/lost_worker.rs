@@ -1,5 +1,4 @@
 //! A worker is gone: what it held can be dropped, the rest goes on, and nothing of it returns with the worker.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::process::Command;
 
