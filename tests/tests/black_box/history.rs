@@ -101,7 +101,13 @@ fn replicated(name: &str, new: impl FnOnce(&Path) -> Nodes, faults: &[Fault]) {
     let directory = tempfile::Builder::new().prefix("partita-history-").tempdir().unwrap();
     let mut nodes = new(directory.path()).grown_to(NODES);
     let addresses: Vec<Address> = (0..NODES).map(|at| nodes.address(at).clone()).collect();
-    create_tables(&mut nodes.client(0), str::to_owned).unwrap();
+    // Clients that wait in a deadlock add nothing to the history.
+    let prepare = |client: &mut Client| {
+        client.execute("ALTER DATABASE postgres SET deadlock_timeout = '100ms'; DROP TABLE IF EXISTS lists, elements, accounts")?;
+        create_tables(client, str::to_owned)
+    };
+    // A busy machine can change a leader at any moment.
+    prepare(&mut nodes.client(0)).or_else(|_| prepare(&mut nodes.client(0))).unwrap();
     let clock = SystemClock::new();
     let histories = histories(&addresses, &clock, seed, || {
         faults::disturb(&mut nodes, faults, &mut StdRng::seed_from_u64(seed), || clock.monotonic() < length, |event| println!("{event}"));

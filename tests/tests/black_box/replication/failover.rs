@@ -88,6 +88,23 @@ fn a_block_that_has_lost_its_locks_fails_with_40001_and_leaves_nothing() {
     }
 }
 
+#[test]
+fn the_locks_of_a_paused_nodes_session_do_not_keep_others_waiting() {
+    let directory = directory();
+    let mut nodes = cluster(&directory, 3);
+    // A row in a group that stays where it is, so that only the session's node is lost.
+    run(&mut nodes.client(0), "CREATE TABLE single AS SELECT 0 AS n");
+    let group = run(&mut nodes.client(0), "SELECT group_id FROM partita.partitions WHERE relation = 'single'::regclass");
+    let [node, staying] = others(nodes.leader(group.parse().unwrap()));
+    let (mut holder, mut other) = (nodes.client(node), nodes.client(staying));
+    run(&mut holder, "BEGIN; UPDATE single SET n = n + 100");
+    // Shorter than the time after which any silent transaction is given up.
+    run(&mut other, "SET lock_timeout = '8s'");
+    without(&mut nodes, node, Signal::Stop, |_| run(&mut other, "UPDATE single SET n = n + 1"));
+    assert_eq!(refusal(&mut holder, "COMMIT").code, SERIALIZATION_FAILURE);
+    assert_eq!(run(&mut other, "SELECT n FROM single"), "1");
+}
+
 /// Sessions on the two nodes that stay, and what they have done before a failover.
 struct Sessions {
     first: Client,
