@@ -111,8 +111,9 @@ fn the_reference_has_every_setting_and_view() {
 
     let page = read("docs/configuration.md");
     let is_described = |object: &str, name: &str| {
-        let section = page.split("\n#").find(|section| section.lines().next().unwrap_or_default().contains(object));
-        section.is_some_and(|section| section.contains(&format!("`{name}`")))
+        // A setting and a view may have the same name.
+        let mut sections = page.split("\n#").filter(|section| section.lines().next().unwrap_or_default().contains(object));
+        sections.any(|section| section.contains(&format!("`{name}`")))
     };
     let missing: Vec<_> = rows.iter().filter(|row| !is_described(row[0].as_deref().unwrap(), row[1].as_deref().unwrap())).collect();
     assert!(missing.is_empty(), "docs/configuration.md lacks {missing:?}");
