@@ -34,8 +34,14 @@ fn directory() -> TempDir {
 /// A healthy cluster of so many nodes, with [`ITEMS`].
 fn cluster(directory: &TempDir, count: usize) -> Nodes {
     let nodes = Nodes::new(directory.path()).grown_to(count);
-    run(&mut nodes.client(0), ITEMS);
+    define(&nodes, ITEMS);
     nodes
+}
+
+/// Changes the schema of a healthy cluster, and waits until its first three nodes know of it.
+fn define(nodes: &Nodes, sql: &str) {
+    run(&mut nodes.client(0), sql);
+    (1..3).for_each(|node| await_rows(&mut nodes.client(node), "SELECT partita.wait_healthy('10s')", "t"));
 }
 
 /// Runs a transaction in one message, again if it fails with 40001. Returns the last statement's rows, with `|` between values and a space between rows.

@@ -8,7 +8,7 @@ use tests::nodes::Nodes;
 use tests::process::Signal;
 
 use super::load::under_load;
-use super::{ATTEMPTS, SERIALIZATION_FAILURE, await_rows, cluster, directory, is_serialization_failure, others, refusal, run};
+use super::{ATTEMPTS, SERIALIZATION_FAILURE, await_rows, cluster, define, directory, is_serialization_failure, others, refusal, run};
 
 /// Runs `meanwhile` while a node is killed or paused, and waits until the cluster is whole again.
 fn without<T>(nodes: &mut Nodes, node: usize, signal: Signal, meanwhile: impl FnOnce(&Nodes) -> T) -> T {
@@ -43,8 +43,8 @@ fn statements_outside_a_block_take_effect_exactly_once_and_give_no_error() {
     ];
     let directory = directory();
     let mut nodes = cluster(&directory, 3);
-    run(
-        &mut nodes.client(0),
+    define(
+        &nodes,
         "CREATE TABLE counters (client int, id int, n int, PRIMARY KEY (client, id)) PARTITION BY HASH (client, id) WITH (partitions = 6); \
          CREATE TABLE events (id serial PRIMARY KEY, client int) WITH (partitions = 6); \
          INSERT INTO counters SELECT c, i, 0 FROM generate_series(0, 35) c, generate_series(1, 12) i",
@@ -93,7 +93,7 @@ fn the_locks_of_a_paused_nodes_session_do_not_keep_others_waiting() {
     let directory = directory();
     let mut nodes = cluster(&directory, 3);
     // A row in a group that stays where it is, so that only the session's node is lost.
-    run(&mut nodes.client(0), "CREATE TABLE single AS SELECT 0 AS n");
+    define(&nodes, "CREATE TABLE single AS SELECT 0 AS n");
     let group = run(&mut nodes.client(0), "SELECT group_id FROM partita.partitions WHERE relation = 'single'::regclass");
     let [node, staying] = others(nodes.leader(group.parse().unwrap()));
     let (mut holder, mut other) = (nodes.client(node), nodes.client(staying));
@@ -140,7 +140,8 @@ impl Sessions {
 
         run(second, &format!("ALTER TABLE before_{round} ADD COLUMN note text DEFAULT 'new'"));
         run(second, &format!("CREATE TABLE after_{round} WITH (partitions = 3) AS SELECT * FROM before_{round}"));
-        assert_eq!(run(first, &format!("SELECT count(*), min(note) FROM after_{round}")), "20|new");
+        // The other node learns of a new table a moment later.
+        await_rows(first, &format!("SELECT count(*), min(note) FROM after_{round}"), "20|new");
 
         for violation in [format!("INSERT INTO before_{round} VALUES (101)"), "DELETE FROM items WHERE id = 20".to_owned()] {
             let code = (0..ATTEMPTS).map(|_| refusal(first, &violation).code).find(|code| code != SERIALIZATION_FAILURE);
@@ -161,7 +162,7 @@ fn sequences_advisory_locks_schemas_foreign_keys_notifications_and_indexes_stay_
     let mut client = nodes.client(0);
     run(&mut client, "CREATE SEQUENCE tickets; CREATE TABLE tagged (id int PRIMARY KEY, tag text) WITH (partitions = 6)");
     run(&mut client, "INSERT INTO tagged SELECT generate_series(1, 60), 'none'");
-    run(&mut client, "CREATE INDEX by_tag ON tagged (tag) WITH (scope = global, maintenance = async)");
+    define(&nodes, "CREATE INDEX by_tag ON tagged (tag) WITH (scope = global, maintenance = async)");
     let mut drawn = Vec::new();
     let mut signals = [Signal::Kill, Signal::Stop, Signal::Kill].into_iter();
     for_each_node(&mut nodes, |nodes, node| {
@@ -200,8 +201,8 @@ fn transfer(client: &mut Client, total: &Mutex<i64>) -> Result<(), ClientError> 
 fn a_rolling_restart_gives_no_error_to_the_clients_of_other_nodes() {
     let directory = directory();
     let mut nodes = Nodes::new(directory.path()).grown_to(3);
-    run(
-        &mut nodes.client(0),
+    define(
+        &nodes,
         "CREATE TABLE accounts (id int PRIMARY KEY, balance int) WITH (partitions = 6); INSERT INTO accounts SELECT generate_series(1, 100), 0; \
          CREATE TABLE tellers (id int PRIMARY KEY, balance int) WITH (partitions = 6); INSERT INTO tellers SELECT generate_series(1, 10), 0; \
          CREATE TABLE history (delta int) WITH (partitions = 6)",

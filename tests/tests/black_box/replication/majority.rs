@@ -7,8 +7,9 @@ use common::clock::{Clock, SystemClock};
 use tests::nodes::Role;
 use tests::partita::command;
 use tests::process::Signal;
+use tests::wait;
 
-use super::{await_copies, await_rows, cluster, directory, extend_items, refusal, run};
+use super::{SOON, await_copies, await_rows, cluster, define, directory, extend_items, refusal, run};
 use crate::upgrade::assert_checks;
 
 /// For what is promised within seconds, on a machine that does much else.
@@ -18,12 +19,16 @@ const REFUSAL_LIMIT: Duration = Duration::from_secs(25);
 fn a_minority_refuses_writes_and_fresh_reads_and_serves_stale_ones() {
     let directory = directory();
     let mut nodes = cluster(&directory, 3);
+    define(&nodes, "CREATE TABLE marker AS SELECT 0 AS n");
     let (mut fresh, mut stale) = (nodes.client(2), nodes.client(2));
     let sum = "SELECT count(*), sum(v) FROM items";
     run(&mut stale, "SET partita.read_staleness = '10min'");
-    // A stale snapshot may be older than the rows at first.
-    await_rows(&mut stale, sum, "100|5050");
-    nodes.await_health();
+    // Until followers have a snapshot from after the last schema change, the read is fresh. A stale one misses the latest commit.
+    let is_stale = || {
+        let written = run(&mut fresh, "UPDATE marker SET n = n + 1 RETURNING n");
+        (run(&mut stale, "SELECT n FROM marker") != written).then_some(())
+    };
+    assert!(wait::until(SOON, is_stale).is_some(), "no read is stale");
     nodes.kill(0);
     nodes.process(1).signal(Signal::Stop);
     await_rows(&mut fresh, "SELECT count(*) > 0 FROM partita.health", "t");
@@ -97,7 +102,7 @@ fn recover(data: &Path, more: &[&str]) -> Result<String, String> {
 fn the_survivor_of_a_lost_majority_is_recovered_and_grows_again() {
     let directory = directory();
     let mut nodes = cluster(&directory, 3);
-    run(&mut nodes.client(0), "CREATE SEQUENCE tickets");
+    define(&nodes, "CREATE SEQUENCE tickets");
     nodes.kill(0);
     // With one node down, each commit has reached both others.
     let mut client = nodes.client(2);
