@@ -163,7 +163,7 @@ fn a_bad_configuration_is_told() {
     let told = refused(&["worker", "--rpc", "0.0.0.0:0", "--data", text(root.path())]);
     assert!(told.contains("give the one where they reach this node with --advertise"), "{told}");
     let told = refused(&["worker", "--join", "nowhere", "--data", text(&root.path().join("w"))]);
-    assert!(told.starts_with("partita: cannot join the cluster: address \"nowhere\" of the catalog is not valid"), "{told}");
+    assert!(told.starts_with("partita: cannot open the worker: address \"nowhere\" is not valid"), "{told}");
 }
 
 #[test]

@@ -27,8 +27,9 @@ pub(crate) async fn run(settings: HostSettings, stop: CancellationToken) -> Resu
     };
     let bound = listeners::bind(&settings.network.rpc).await?;
     require_security(&settings, bound.address, clients.as_ref())?;
+    let address = advertised(&settings, bound.address)?;
     let data = DataDirectory::claim(&settings.data, settings.kind)?;
-    let options = options(&settings, &data, bound.address, clients.as_ref())?;
+    let options = options(&settings, &data, address, clients.as_ref())?;
     if settings.groups > 0 {
         nodes::limit_statements(settings.memory_bytes_max, options.memory_bytes, &data.part("spill"))?;
     }
@@ -83,13 +84,18 @@ fn require_security(settings: &HostSettings, rpc: SocketAddr, clients: Option<&C
     ))
 }
 
-fn options(settings: &HostSettings, data: &DataDirectory, rpc: SocketAddr, clients: Option<&Clients>) -> Result<HostOptions, ServerError> {
+/// The address that other nodes are told.
+fn advertised(settings: &HostSettings, rpc: SocketAddr) -> Result<String, ServerError> {
     let network = &settings.network;
-    let address = match listeners::advertised(rpc, network.advertise.as_deref()) {
+    match listeners::advertised(rpc, network.advertise.as_deref()) {
         // Others are told where a catalog with one copy is.
-        Err(_) if settings.kind == Kind::Catalog && network.join.is_empty() && network.advertise.is_none() => String::new(),
-        address => address?,
-    };
+        Err(_) if settings.kind == Kind::Catalog && network.join.is_empty() && network.advertise.is_none() => Ok(String::new()),
+        address => address,
+    }
+}
+
+fn options(settings: &HostSettings, data: &DataDirectory, address: String, clients: Option<&Clients>) -> Result<HostOptions, ServerError> {
+    let network = &settings.network;
     let sql_address = clients.map(Clients::address).map(|sql| match address.rsplit_once(':') {
         Some((host, _)) if sql.ip().is_unspecified() => format!("{host}:{}", sql.port()),
         _ => sql.to_string(),
