@@ -88,6 +88,9 @@ pub struct ClusterSettings {
     pub preferred_zone: String,
     /// A worker that is silent for this long is removed; 0 for never.
     pub dead_after_ms: u64,
+    /// Counts the changes. A proposal has the revision that it started from, so that it cannot undo a change that it has not seen.
+    #[serde(default)]
+    pub revision: u64,
 }
 
 impl ClusterSettings {
@@ -100,7 +103,7 @@ impl ClusterSettings {
 /// Those of a cluster from before replication.
 impl Default for ClusterSettings {
     fn default() -> Self {
-        Self { replicas: 1, preferred_zone: String::new(), dead_after_ms: 300_000 }
+        Self { replicas: 1, preferred_zone: String::new(), dead_after_ms: 300_000, revision: 0 }
     }
 }
 

@@ -98,7 +98,7 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         Change::PutWorker(worker) => cluster::put_worker(next, worker),
         Change::PutGroup(group) => drop(next.groups.insert(group.id, group.clone())),
         Change::DropGroup(id) => drop(next.groups.remove(id)),
-        Change::PutClusterSettings(settings) => drop(next.settings.insert(cluster::SETTINGS.to_owned(), settings.clone())),
+        Change::PutClusterSettings(settings) => cluster::put_settings(next, settings)?,
         Change::CreateCollation(_) | Change::DropCollation(_) => apply_to_collations(next, change)?,
         Change::CreateType(_) | Change::AlterType(_) | Change::DropType(_) => apply_to_types(next, change)?,
     }

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use common::ids::{GroupId, WorkerId};
+use common::ids::{CatalogVersion, GroupId, WorkerId};
 
+use crate::error::CatalogError;
 use crate::objects::{ClusterSettings, Group, Worker, WorkerState};
 use crate::state::CatalogState;
 use crate::state::contents::Contents;
 
 /// The key of the cluster's settings.
-pub(crate) const SETTINGS: &str = "cluster";
+const SETTINGS: &str = "cluster";
 
 impl CatalogState {
     /// A worker by id: also a removed one, and a node that only runs the catalog.
@@ -65,6 +66,16 @@ impl CatalogState {
     }
 }
 
+/// Replaces the settings, unless they have changed since the proposer read them.
+pub(crate) fn put_settings(contents: &mut Contents, settings: &ClusterSettings) -> Result<(), CatalogError> {
+    if contents.settings.get(&SETTINGS.to_owned()).map_or(0, |known| known.revision) != settings.revision {
+        let current = CatalogVersion(contents.version.0.saturating_sub(1));
+        return Err(CatalogError::Stale { proposed_on: CatalogVersion(current.0.saturating_sub(1)), current });
+    }
+    contents.settings.insert(SETTINGS.to_owned(), ClusterSettings { revision: settings.revision + 1, ..settings.clone() });
+    Ok(())
+}
+
 /// Adds or changes a worker. A new one founds a group, whose shards follow the worker's until it is replicated.
 pub(crate) fn put_worker(contents: &mut Contents, worker: &Worker) {
     let id = GroupId::founded_by(worker.id);
@@ -80,5 +91,19 @@ pub(crate) fn add_founded_groups(contents: &mut Contents) {
     let lacks_group = |worker: &&Arc<Worker>| !contents.groups.contains_key(&GroupId::founded_by(worker.id));
     for worker in contents.workers.values().filter(lacks_group).cloned().collect::<Vec<_>>() {
         put_worker(contents, &worker);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_two_changes_from_the_same_settings_the_second_is_refused() {
+        let (mut contents, read) = (Contents::default(), ClusterSettings::default());
+        put_settings(&mut contents, &ClusterSettings { replicas: 5, ..read.clone() }).unwrap();
+        let refused = put_settings(&mut contents, &ClusterSettings { dead_after_ms: 1, ..read });
+        assert!(matches!(refused, Err(CatalogError::Stale { .. })), "{refused:?}");
+        assert_eq!(contents.settings.get(&SETTINGS.to_owned()).unwrap().replicas, 5);
     }
 }

@@ -11,6 +11,9 @@ use sqlparser::ast::{Reset, Set, Statement};
 
 use crate::change::transaction::refuse_in_block;
 
+/// How often a change is proposed while others get ahead of it.
+const ATTEMPTS_MAX: u32 = 10;
+
 /// Runs ALTER SYSTEM with this SET or RESET. The new value holds at once.
 pub(crate) async fn alter(session: &SessionState, change: &Statement) -> Result<(), Report> {
     let (name, value) = assignment(change)?;
@@ -19,11 +22,17 @@ pub(crate) async fn alter(session: &SessionState, change: &Statement) -> Result<
         return Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied to set parameter \"{name}\"")));
     }
     let coordinator = &session.coordinator;
-    // All settings are stored together, and another coordinator may just have changed one.
-    coordinator.catch_up().await?;
-    let settings = cluster::changed(coordinator.cache.current().cluster_settings(), &name, value.as_deref())?;
-    // It depends on no schema, so no version is too old for it.
-    coordinator.propose(CatalogVersion(u64::MAX), &[Change::PutClusterSettings(settings)]).await.map(drop)
+    let mut attempts = 1..ATTEMPTS_MAX;
+    loop {
+        // All settings are stored together, and another coordinator may just have changed one.
+        coordinator.catch_up().await?;
+        let settings = cluster::changed(coordinator.cache.current().cluster_settings(), &name, value.as_deref())?;
+        // It depends on no schema, so no version is too old for it.
+        match coordinator.propose(CatalogVersion(u64::MAX), &[Change::PutClusterSettings(settings)]).await {
+            Err(error) if error.sqlstate == SqlState::SERIALIZATION_FAILURE && attempts.next().is_some() => {}
+            proposed => return proposed.map(drop),
+        }
+    }
 }
 
 /// The setting and its value; `None` for the default.

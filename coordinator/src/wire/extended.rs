@@ -36,8 +36,8 @@ const UNKNOWN: u32 = 705;
 pub(super) const SYNC: u8 = b'S';
 
 impl Client {
-    pub(super) fn parse(&mut self, parse: Parse) -> Result<(), Report> {
-        let name = parse.name.unwrap_or_default();
+    pub(super) fn parse(&mut self, parse: &Parse) -> Result<(), Report> {
+        let name = parse.name.clone().unwrap_or_default();
         if !name.is_empty() && self.session.prepared.contains(&name) {
             return Err(Report::new(SqlState::DUPLICATE_PREPARED_STATEMENT, format!("prepared statement \"{name}\" already exists")));
         }

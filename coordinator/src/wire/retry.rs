@@ -4,6 +4,7 @@
 //! committed or ever will, so a statement that was all of it can be run again and takes effect once. It is not run again if it has left something
 //! behind ([`txn::effects`]), or if a part of its answer has been sent; what is only in the output buffer is taken back.
 
+use common::ids::CatalogVersion;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,7 +31,26 @@ pub(super) enum Request {
     Extended { max_rows: u64, is_last: bool },
 }
 
+/// How long a statement that names an unknown object waits for the newest catalog state.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(1);
+
 impl Client {
+    /// Whether a statement that could not be bound on version `bound_on` is worth binding again: it names an object that this node did not know, and
+    /// another node has changed the catalog meanwhile.
+    pub(super) async fn has_caught_up(&mut self, failure: &Failure, bound_on: CatalogVersion) -> bool {
+        let Failure::Statement(error) = failure else { return false };
+        let is_unknown = matches!(
+            error.sqlstate,
+            SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_COLUMN | SqlState::UNDEFINED_FUNCTION | SqlState::UNDEFINED_OBJECT | SqlState::INVALID_SCHEMA_NAME
+        );
+        let coordinator = &self.session.coordinator;
+        if !is_unknown || coordinator.options.address.is_empty() {
+            return false;
+        }
+        _ = tokio::time::timeout(CATCH_UP_WAIT, coordinator.catch_up()).await;
+        coordinator.cache.current().version() > bound_on
+    }
+
     /// Runs a portal and sends its result.
     pub(super) async fn answer(&mut self, portal: &mut Portal, request: Request) -> Result<(), Failure> {
         if self.session.transaction.is_begun() || portal.parameters().is_none() || !self.session.coordinator.has_replicated_groups() {
