@@ -44,7 +44,9 @@ const REPLICATED: [&str; 6] = [
     "transactions/savepoints.slt",
     "transactions/schema_changes.slt",
 ];
-/// How often such a file is run if a change of leader, which a busy machine can cause at any moment, has failed one of its transactions.
+/// The file that expects one copy of everything.
+const UNREPLICATED: &str = "partita/replicas.slt";
+/// How often a file is run on replicated nodes if a change of leader, which a busy machine can cause at any moment, has failed one of its transactions.
 const REPLICATED_ATTEMPTS: usize = 3;
 
 pub(crate) fn suite() -> Vec<Trial> {
@@ -73,7 +75,7 @@ fn trials(files: BTreeMap<String, PathBuf>) -> Vec<Trial> {
     let replicates_all = std::env::var_os("PARTITA_LOGIC_NODES").is_some_and(|value| value == "all");
     let mut trials = Vec::new();
     for (name, path) in files {
-        if (replicates_all || REPLICATED.contains(&name.as_str())) && !pending.contains_key(&name) {
+        if (replicates_all || REPLICATED.contains(&name.as_str())) && name != UNREPLICATED && !pending.contains_key(&name) {
             trials.push(replicated_trial(&name, path.clone()));
         }
         if !name.starts_with(PARTITA_ONLY) {
