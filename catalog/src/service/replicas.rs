@@ -111,7 +111,7 @@ fn placement(state: &CatalogState) -> Vec<Change> {
         }
         // Others cannot reach a copy inside a process without an address.
         let is_reachable = voters.iter().all(|voter| state.worker(voter.worker).is_some_and(|worker| !worker.address.is_empty()));
-        if !group.is_replicated && !(is_reachable && state.is_live(group.id)) {
+        if !(group.is_replicated || (is_reachable && state.is_live(group.id))) {
             continue;
         }
         let load = |id| loads.get(&id).copied().unwrap_or(0);

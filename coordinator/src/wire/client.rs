@@ -88,12 +88,12 @@ impl Client {
     async fn extended(&mut self, message: PgWireFrontendMessage) -> Result<(), Failure> {
         match message {
             PgWireFrontendMessage::Parse(parse) => {
-let (guard, version) = (self.guard(), self.session.coordinator.cache.current().version());
-match guard.compute(|| self.parse(&parse)) {
-Err(failure) if self.has_caught_up(&failure, version).await => guard.compute(|| self.parse(&parse))?,
-parsed => parsed?,
-}
-}
+                let (guard, version) = (self.guard(), self.session.coordinator.cache.current().version());
+                match guard.compute(|| self.parse(&parse)) {
+                    Err(failure) if self.has_caught_up(&failure, version).await => guard.compute(|| self.parse(&parse))?,
+                    parsed => parsed?,
+                }
+            }
             PgWireFrontendMessage::Bind(bind) => self.bind(bind)?,
             PgWireFrontendMessage::Describe(describe) => {
                 self.describe(describe.target_type, describe.name.as_deref().unwrap_or_default())?

@@ -41,7 +41,11 @@ impl Client {
         let Failure::Statement(error) = failure else { return false };
         let is_unknown = matches!(
             error.sqlstate,
-            SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_COLUMN | SqlState::UNDEFINED_FUNCTION | SqlState::UNDEFINED_OBJECT | SqlState::INVALID_SCHEMA_NAME
+            SqlState::UNDEFINED_TABLE
+                | SqlState::UNDEFINED_COLUMN
+                | SqlState::UNDEFINED_FUNCTION
+                | SqlState::UNDEFINED_OBJECT
+                | SqlState::INVALID_SCHEMA_NAME
         );
         let coordinator = &self.session.coordinator;
         if !is_unknown || coordinator.options.address.is_empty() {

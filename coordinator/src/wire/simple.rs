@@ -53,11 +53,13 @@ impl Client {
             self.session.notices.extend(statement.notices.iter().cloned());
             // Each statement has its own time limit.
             let guard = first.take().unwrap_or_else(|| self.guard());
-let version = self.session.coordinator.cache.current().version();
-let prepared = match guard.compute(|| self.session.prepare(statement, Vec::new())) {
-Err(failure) if self.has_caught_up(&failure, version).await => guard.compute(|| self.session.prepare(statement, Vec::new())),
-prepared => prepared,
-}?;
+            let version = self.session.coordinator.cache.current().version();
+            let prepared = match guard.compute(|| self.session.prepare(statement, Vec::new())) {
+                Err(failure) if self.has_caught_up(&failure, version).await => {
+                    guard.compute(|| self.session.prepare(statement, Vec::new()))
+                }
+                prepared => prepared,
+            }?;
             if !prepared.bound.parameters.is_empty() {
                 return Err(Report::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1").into());
             }

@@ -51,7 +51,7 @@ mod tests {
     fn the_registry_agrees_with_the_catalog() {
         let reset = |cluster, name| changed(cluster, name, None).unwrap();
         let new = ClusterSettings { replicas: ClusterSettings::REPLICAS, ..ClusterSettings::default() };
-        let other = ClusterSettings { replicas: 5, preferred_zone: "a".to_owned(), dead_after_ms: 1 };
+        let other = ClusterSettings { replicas: 5, preferred_zone: "a".to_owned(), dead_after_ms: 1, revision: 0 };
         assert_eq!([REPLICAS, PREFERRED_ZONE, DEAD_AFTER].into_iter().fold(other, reset), new);
         let accepts = |count: u32| changed(new.clone(), REPLICAS, Some(&count.to_string())).is_ok();
         assert!(accepts(ClusterSettings::REPLICAS_MAX) && !accepts(ClusterSettings::REPLICAS_MAX + 1));

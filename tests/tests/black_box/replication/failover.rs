@@ -140,8 +140,7 @@ impl Sessions {
 
         run(second, &format!("ALTER TABLE before_{round} ADD COLUMN note text DEFAULT 'new'"));
         run(second, &format!("CREATE TABLE after_{round} WITH (partitions = 3) AS SELECT * FROM before_{round}"));
-        // The other node learns of a new table a moment later.
-        await_rows(first, &format!("SELECT count(*), min(note) FROM after_{round}"), "20|new");
+        assert_eq!(run(first, &format!("SELECT count(*), min(note) FROM after_{round}")), "20|new");
 
         for violation in [format!("INSERT INTO before_{round} VALUES (101)"), "DELETE FROM items WHERE id = 20".to_owned()] {
             let code = (0..ATTEMPTS).map(|_| refusal(first, &violation).code).find(|code| code != SERIALIZATION_FAILURE);
