@@ -1,5 +1,5 @@
 //! The simulated cluster, each node of which can die at any step and begin another life: a catalog, some workers and some coordinators, or the
-//! [`nodes`](crate::replicated::nodes) of a replicated cluster.
+//! [`nodes`](crate::nodes) of a replicated cluster.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -29,9 +29,9 @@ use worker::{Environment, Worker};
 use crate::catalog_client::{CatalogClient, CatalogFile};
 use crate::disk::{DiskOwner, SimulatedDisk};
 use crate::network::{Link, Network, Place, Restart};
+use crate::nodes::{self, Nodes};
 use crate::plants::Plant;
 use crate::registry::Registry;
-use crate::replicated::nodes::{self, Nodes};
 use crate::worker_client::Directory;
 
 /// How many workers and coordinators there are.

@@ -2,8 +2,6 @@
 //!
 //! | module | contents |
 //! | --- | --- |
-//! | [`nodes`] | the lives of a node, and the rule that a group has one lease holder at a time |
-//! | [`transport`] | a host at the other end of the simulated network |
 //! | [`nemesis`] | failures of nodes and links, and changes of the membership |
 //! | [`relations`] | clients with foreign keys, an asynchronous index and DDL |
 //! | [`copies`] | at the end, all replicas of a group are the same |
@@ -12,10 +10,9 @@
 
 mod copies;
 mod nemesis;
-pub(crate) mod nodes;
 pub(crate) mod relations;
-mod transport;
 
+use crate::nodes;
 use std::sync::Arc;
 use std::time::Duration;
 

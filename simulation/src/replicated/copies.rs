@@ -9,9 +9,9 @@ use catalog::objects::Group;
 use common::ids::{GroupId, RelationId, ShardId, Timestamp};
 use storage::{Engine, ScanRange};
 
-use super::nodes;
 use crate::cluster::Cluster;
 use crate::network::Place;
+use crate::nodes;
 
 /// The key under which a replica's engine has the id of its last entry.
 const APPLIED: &[u8] = b"raft/applied";

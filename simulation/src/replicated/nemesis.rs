@@ -13,10 +13,11 @@ use rpc::catalog_api::CatalogApi;
 use rpc::worker_api::Answer;
 use tokio::sync::oneshot;
 
-use super::{copies, nodes};
+use super::copies;
 use crate::chance::Climate;
 use crate::cluster::{Cluster, Topology};
 use crate::network::Network;
+use crate::nodes;
 
 /// Between failures, and between changes, at most.
 const FAILURE_PAUSE_MS_MAX: u64 = 1_200;

@@ -11,21 +11,25 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
+use std::thread::Thread;
 use std::time::Duration;
 
 use common::interrupt::{Interrupted, Task};
 use common::tasks::{block_here, may_block_here};
 use futures::FutureExt;
 use futures::task::AtomicWaker;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use crate::memory;
 
 /// A poll that takes so long makes its task heavy, whatever memory it holds.
 const LONG_POLL: Duration = Duration::from_millis(10);
-/// How long a heavy task computes before it returns to the runtime, which only then can abort it.
-const HEAVY_POLL_TIME_MAX: Duration = Duration::from_millis(20);
+/// How long a heavy task keeps its thread before it returns to the runtime, which only then can abort it; and how long it waits there for a wake-up.
+const HEAVY_POLL_TIME_MAX: Duration = Duration::from_millis(200);
+const HEAVY_WAIT_MAX: Duration = Duration::from_millis(10);
 /// So many tasks of a plan may wait in the runtime's queues for their first poll. More take turns.
 const UNSTARTED_MAX: usize = 8;
 
@@ -76,10 +80,13 @@ impl<F> Drop for PlanTask<F> {
     }
 }
 
-/// A waker that keeps a heavy task on its thread when the task yields: nothing else waits for that thread, and each change of threads costs time.
+/// A waker that keeps a heavy task on its thread when the task yields or waits briefly. Nothing else needs that thread, and a change of threads costs
+/// memory: the allocator keeps the pages of the thread that was left until that thread allocates again.
 struct Relay {
     state: AtomicU8,
     runtime: AtomicWaker,
+    /// The thread that polls the task.
+    thread: Mutex<Option<Thread>>,
 }
 
 impl Relay {
@@ -89,29 +96,42 @@ impl Relay {
 
     /// `None` on a runtime with only one thread.
     fn new() -> Option<Arc<Self>> {
-        may_block_here().then(|| Arc::new(Self { state: AtomicU8::new(Self::WOKEN), runtime: AtomicWaker::new() }))
+        may_block_here()
+            .then(|| Arc::new(Self { state: AtomicU8::new(Self::WOKEN), runtime: AtomicWaker::new(), thread: Mutex::default() }))
     }
 
     /// Polls the task until it ends, has to wait, or has had its time.
     fn poll<F: Future + Unpin>(self: &Arc<Self>, task: &mut Task<F>, context: &Context<'_>) -> Poll<Result<F::Output, Interrupted>> {
         self.runtime.register(context.waker());
-        let (waker, until) = (Waker::from(Arc::clone(self)), task.used() + HEAVY_POLL_TIME_MAX);
-        while task.used() < until {
+        *self.thread.lock() = Some(std::thread::current());
+        let (waker, until) = (Waker::from(Arc::clone(self)), Instant::now() + HEAVY_POLL_TIME_MAX);
+        while Instant::now() < until {
             self.state.swap(Self::POLLING, Ordering::AcqRel);
             let polled = task.poll_unpin(&mut Context::from_waker(&waker));
-            if polled.is_ready() || self.state.compare_exchange(Self::POLLING, Self::WAITING, Ordering::AcqRel, Ordering::Acquire).is_ok() {
+            if polled.is_ready() || !self.await_wake() {
                 return polled;
             }
         }
         context.waker().wake_by_ref();
         Poll::Pending
     }
+
+    /// Whether the task is woken in time. If not, a later wake-up goes to the runtime.
+    fn await_wake(&self) -> bool {
+        let until = Instant::now() + HEAVY_WAIT_MAX;
+        while self.state.load(Ordering::Acquire) == Self::POLLING && Instant::now() < until {
+            std::thread::park_timeout(until.saturating_duration_since(Instant::now()));
+        }
+        self.state.compare_exchange(Self::POLLING, Self::WAITING, Ordering::AcqRel, Ordering::Acquire).is_err()
+    }
 }
 
 impl Wake for Relay {
     fn wake(self: Arc<Self>) {
-        if self.state.swap(Self::WOKEN, Ordering::AcqRel) == Self::WAITING {
-            self.runtime.wake();
+        match self.state.swap(Self::WOKEN, Ordering::AcqRel) {
+            Self::WAITING => self.runtime.wake(),
+            Self::POLLING => self.thread.lock().iter().for_each(Thread::unpark),
+            _ => {}
         }
     }
 }

@@ -18,9 +18,9 @@ use tokio_util::sync::CancellationToken;
 use txn::peers::tell_alive;
 use worker::Environment;
 
-use super::transport::{SimulatedTransport, address};
 use crate::catalog_client::CatalogFile;
 use crate::cluster::Cluster;
+use crate::host_client::{SimulatedTransport, address};
 use crate::network::{Link, Place};
 use crate::plants::Plant;
 use crate::scenario;
@@ -48,13 +48,13 @@ struct Directory {
 
 /// A life whose host is open.
 #[derive(Clone)]
-pub(super) struct Life {
-    pub(super) node: SimulatedNode,
-    pub(super) host: Arc<Host>,
+pub(crate) struct Life {
+    pub(crate) node: SimulatedNode,
+    pub(crate) host: Arc<Host>,
     /// Once it has joined.
-    pub(super) view: Option<View>,
+    pub(crate) view: Option<View>,
     /// Tells it to hand over and stop.
-    pub(super) leave: CancellationToken,
+    pub(crate) leave: CancellationToken,
 }
 
 /// The nodes.
@@ -74,12 +74,12 @@ impl Nodes {
     }
 
     /// The worker that the directory at a place is, once it has joined.
-    pub(super) fn id(&self, place: Place) -> Option<WorkerId> {
+    pub(crate) fn id(&self, place: Place) -> Option<WorkerId> {
         self.directories.lock().get(&place)?.id
     }
 
     /// The newest catalog state that any node has seen.
-    pub(super) fn state(&self) -> Result<Arc<CatalogState>, String> {
+    pub(crate) fn state(&self) -> Result<Arc<CatalogState>, String> {
         let mut newest = self.newest.lock();
         let seen: Vec<_> = self.lives.lock().values().filter_map(|life| Some(life.view.as_ref()?.cache.current())).collect();
         *newest = seen.into_iter().chain(newest.take()).max_by_key(|state| state.version());
@@ -87,24 +87,24 @@ impl Nodes {
     }
 
     /// Ends the seed: this must never be.
-    pub(super) fn violate(&self, why: String) {
+    pub(crate) fn violate(&self, why: String) {
         _ = self.violation.set(why);
     }
 
     /// Waits for the first call of [`Self::violate`].
-    pub(super) async fn violated(&self) -> String {
+    pub(crate) async fn violated(&self) -> String {
         self.violation.wait().await.clone()
     }
 }
 
 /// The life at a place, if it goes on.
-pub(super) fn life(cluster: &Cluster, place: Place) -> Option<Life> {
+pub(crate) fn life(cluster: &Cluster, place: Place) -> Option<Life> {
     let last = cluster.nodes.lives.lock().get(&place).cloned();
     last.filter(|life| cluster.network.at(place) == Some(life.node))
 }
 
 /// The places that hold the lease of a group, each by its own clock.
-pub(super) fn lease_holders(cluster: &Cluster, group: GroupId) -> Vec<Place> {
+pub(crate) fn lease_holders(cluster: &Cluster, group: GroupId) -> Vec<Place> {
     let holds =
         |place: &Place, life: &Life| as_node(Some(life.node), || life.host.leads(group)) && cluster.network.at(*place) == Some(life.node);
     cluster.nodes.lives.lock().iter().filter(|(place, life)| holds(place, life)).map(|(place, _)| *place).collect()
@@ -120,7 +120,7 @@ pub(crate) async fn found(cluster: &Arc<Cluster>) -> Result<(), Report> {
 }
 
 /// Starts one more node, unless there are enough.
-pub(super) fn add(cluster: &Arc<Cluster>) {
+pub(crate) fn add(cluster: &Arc<Cluster>) {
     let places = cluster.nodes.places();
     let Some(place) = (1..=NODES_MAX).map(Place::Node).find(|place| !places.contains(place)) else { return };
     cluster.nodes.directories.lock().insert(place, Directory { is_founder: places.is_empty(), id: None });
@@ -130,7 +130,7 @@ pub(super) fn add(cluster: &Arc<Cluster>) {
 }
 
 /// Kills a node, and replaces its disk by an empty one.
-pub(super) fn wipe(cluster: &Cluster, place: Place) {
+pub(crate) fn wipe(cluster: &Cluster, place: Place) {
     cluster.network.trace.note("wiped", [0; 3], || format!("{place:?}"));
     cluster.network.kill(place);
     cluster.add_disk(place);
@@ -138,7 +138,7 @@ pub(super) fn wipe(cluster: &Cluster, place: Place) {
 }
 
 /// Gives the clock of each node that runs a new rate.
-pub(super) fn drift(cluster: &Cluster) {
+pub(crate) fn drift(cluster: &Cluster) {
     cluster.nodes.places().into_iter().filter_map(|place| cluster.network.at(place)).for_each(|node| choose_rate(cluster, node));
 }
 

@@ -12,21 +12,21 @@ use rpc::error::RpcError;
 use rpc::host_api::{Addressee, CatalogContext, HostApi, LeaderReply, ReplicaMessage, ReplicaStatus, Transport};
 use rpc::worker_api::{Answer, BatchStream, FragmentRequest};
 
-use super::nodes;
 use crate::cluster::Cluster;
 use crate::network::{Link, Place};
+use crate::nodes;
 
 const PREFIX: &str = "node:";
 
 /// The address of a node.
-pub(super) fn address(place: Place) -> String {
+pub(crate) fn address(place: Place) -> String {
     if let Place::Node(number) = place { format!("{PREFIX}{number}") } else { String::new() }
 }
 
 /// The hosts as one life sees them, and as [`HostApi`] the one that its link leads to.
-pub(super) struct SimulatedTransport {
-    pub(super) cluster: Arc<Cluster>,
-    pub(super) from: Link,
+pub(crate) struct SimulatedTransport {
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) from: Link,
 }
 
 impl std::fmt::Debug for SimulatedTransport {
