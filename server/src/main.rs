@@ -23,6 +23,7 @@ mod signals;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Parser;
 use rustix::fs::Mode;
@@ -38,6 +39,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Plans nest; so do the functions that walk over them.
 const STACK_BYTES: usize = 64 << 20;
+/// A spare thread ends this soon. While it idles, the allocator keeps its pages, also those that other threads have freed.
+const IDLE_THREAD_TIME: Duration = Duration::from_millis(20);
 
 fn main() -> ExitCode {
     match run(Arguments::parse()) {
@@ -56,6 +59,7 @@ fn run(arguments: Arguments) -> Result<(), ServerError> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .max_blocking_threads(common::tasks::BLOCKING_THREADS_MAX)
+        .thread_keep_alive(IDLE_THREAD_TIME)
         .thread_name("partita")
         .thread_stack_size(STACK_BYTES)
         .build()
