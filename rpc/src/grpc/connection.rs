@@ -165,7 +165,13 @@ impl Connection {
                 Report::new(common::sqlstate::SqlState::PROGRAM_LIMIT_EXCEEDED, format!("message between nodes is too large: {cause}"))
             }
             Code::Unavailable if causes(status).any(|e| e.is::<ConnectError>()) => RpcError::NotConnected { peer, cause }.into(),
+            _ if was_not_processed(status) => RpcError::NotConnected { peer, cause }.into(),
             _ => RpcError::ConnectionLost { peer, cause }.into(),
         }
     }
+}
+
+/// A node that closes a connection names the last request that it has processed. Only later requests fail with its GOAWAY.
+fn was_not_processed(status: &Status) -> bool {
+    causes(status).filter_map(|cause| cause.downcast_ref::<h2::Error>()).any(|error| error.is_go_away() && error.is_remote())
 }

@@ -1,6 +1,7 @@
 //! Nodes that call each other over real TCP connections, and routes over scripted hosts.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod closing;
 mod fakes;
 mod host;
 mod multiplexing;
