@@ -238,7 +238,7 @@ impl CatalogSlot {
 }
 
 impl Tenure<Serving> {
-    /// Waits until what the service has computed so far may be told: all of it, or only timestamps.
+    /// Waits until what the service has computed so far may be returned: all of it, or only timestamps.
     async fn is_committed(&self, only_oracle: bool) -> bool {
         if let Some(RaftSink { leadership, oracle }) = self.service.sink.as_deref() {
             let ticket = if only_oracle { *oracle.lock() } else { leadership.propose([]) };

@@ -7,7 +7,7 @@
 //! | --- | --- |
 //! | `cluster`, `worker` | the ids of the cluster and of this node, for a replica of the catalog to answer under before it has joined |
 //! | `catalog_addresses` | where the catalog was last, beside `--join`; absent while this node has its only copy |
-//! | `lost` | the workers that `partita recover` was told are lost, until the catalog knows |
+//! | `lost` | the workers given to `partita recover --lost`, until the catalog knows |
 
 mod api;
 mod placement;

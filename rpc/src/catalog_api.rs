@@ -34,7 +34,7 @@ pub struct RegisterRequest {
     /// Those of the group that it founds; 0 for a node that stores no partitions.
     pub shards: u32,
     pub catalog_role: CatalogRole,
-    /// The workers that `partita recover` was told are lost.
+    /// The workers given to `partita recover --lost`.
     pub lost: Vec<WorkerId>,
     /// The groups of other workers of a directory of `partita start`, which this worker has taken over.
     pub adopted: Vec<GroupId>,

@@ -181,7 +181,7 @@ fn of_group(survey: &Survey, group: &Group) -> Vec<Problem> {
         let kind = if wanted < allowed { Kind::MissingCopy } else { Kind::RetiringCopy };
         problems.push(whole(kind, &format!("should have {allowed} copies, and has {wanted}")));
     } else if problems.is_empty() && (voters.len() != wanted || !group.wanted.iter().all(|replica| voters.contains(replica))) {
-        problems.push(whole(Kind::MissingCopy, "has not told the catalog of its new members yet"));
+        problems.push(whole(Kind::MissingCopy, "has not reported its new members to the catalog yet"));
     }
     problems
 }

@@ -106,7 +106,7 @@ impl Coordinator {
     }
 }
 
-/// The newest snapshot that all replicas have whose range is recent enough, and that no replica has dropped. The ranges were told `since` ago.
+/// The newest snapshot that all replicas have whose range is recent enough, and that no replica has dropped. The ranges were reported `since` ago.
 /// The age of a range is measured twice: timestamps may run ahead of this node's clock, and a replica may have learnt of an old one just now.
 fn choose(ranges: &[Closed], since: Duration, now_micros: i64, bound: Duration) -> Option<Timestamp> {
     let kept_from = ranges.iter().map(|closed| closed.oldest).max()?;
@@ -123,7 +123,7 @@ mod tests {
 
     use super::*;
 
-    /// The second of the snapshot at second 100, within 5 seconds, of ranges (oldest, newest, age) in seconds that were told a second ago.
+    /// The second of the snapshot at second 100, within 5 seconds, of ranges (oldest, newest, age) in seconds that were reported a second ago.
     fn chosen(ranges: &[(i64, i64, u64)]) -> Option<i64> {
         let at = |seconds: i64| at_micros(seconds * 1_000_000);
         let closed = |(oldest, newest, age): &(i64, i64, u64)| Closed { oldest: at(*oldest), newest: at(*newest), age_ms: age * 1_000 };

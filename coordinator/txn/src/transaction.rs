@@ -25,7 +25,7 @@ pub use commit::commit_statement;
 const DECIDE_ATTEMPTS: u32 = 5;
 /// Between two attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// How long an abort waits for its participants; those that have not answered by then are told in the background.
+/// How long an abort waits for its participants; those that have not answered by then are notified in the background.
 const ABORT_WAIT: Duration = Duration::from_secs(2);
 
 /// How a commit ended.
@@ -323,11 +323,11 @@ fn note_refusal(reads: &ReadLog, group: GroupId, sent: &[PartitionWrites], refus
 async fn decide(coordinator: &Coordinator, id: TransactionId, participants: Vec<GroupId>, outcome: Outcome) {
     let calls = participants.into_iter().map(|group| async move {
         for _ in 0..DECIDE_ATTEMPTS {
-            let told = match coordinator.leader(group) {
+            let answer = match coordinator.leader(group) {
                 Ok(leader) => leader.decide(id, outcome).await,
                 Err(error) => Err(error),
             };
-            match told {
+            match answer {
                 Ok(()) => {
                     common::fail_point::reached("coordinator.decided");
                     return;
