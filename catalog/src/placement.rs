@@ -1,10 +1,12 @@
 //! Partition maps for new relations.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use common::ids::{Epoch, PartitionId, RelationId, ShardId, Timestamp};
 
 use crate::error::CatalogError;
-use crate::objects::{Partition, PartitionMap};
+use crate::objects::{Group, Partition, PartitionMap};
 use crate::state::CatalogState;
 
 /// The epoch of a partition that nobody has owned before.
@@ -13,7 +15,22 @@ pub const FIRST_EPOCH: Epoch = Epoch(1);
 /// A map for a new relation whose partitions begin at `lowers` (the first one empty): spread over the live groups, and over each group's shards.
 /// `first_id` is the first of as many reserved ids.
 pub fn place(state: &CatalogState, relation: RelationId, lowers: &[Bytes], first_id: u64) -> Result<PartitionMap, CatalogError> {
-    let groups: Vec<_> = state.live_groups().collect();
+    place_in(state, &state.live_groups().collect::<Vec<_>>(), relation, lowers, first_id)
+}
+
+/// The same in the *home group*, the oldest live one. Tables that ask for no partitioning begin there, so that an application which has only
+/// such tables commits in one group.
+pub fn place_at_home(state: &CatalogState, relation: RelationId, lowers: &[Bytes], first_id: u64) -> Result<PartitionMap, CatalogError> {
+    place_in(state, state.live_groups().min_by_key(|group| group.id).as_slice(), relation, lowers, first_id)
+}
+
+fn place_in(
+    state: &CatalogState,
+    groups: &[&Arc<Group>],
+    relation: RelationId,
+    lowers: &[Bytes],
+    first_id: u64,
+) -> Result<PartitionMap, CatalogError> {
     if groups.is_empty() {
         return Err(CatalogError::NoWorkers);
     }

@@ -106,6 +106,7 @@ impl<'a> TableBuilder<'a> {
                 let map = self.colocated_map(other, &partitioning, &lowers)?;
                 placement::colocate(&map, storage, self.ids.run(map.partitions.len())?)
             }
+            None if is_unpartitioned(&partitioning) => placement::place_at_home(self.state, storage, &lowers, self.ids.run(lowers.len())?)?,
             None => placement::place(self.state, storage, &lowers, self.ids.run(lowers.len())?)?,
         };
         let mut table = Table {
@@ -351,7 +352,9 @@ impl<'a> TableBuilder<'a> {
             (IndexScope::Local, None)
         } else {
             let (partitioning, lowers) = self.index_partitioning(table, &draft, &key_columns)?;
-            let map = placement::place(self.state, storage, &lowers, self.ids.run(lowers.len())?)?;
+            let place =
+                if lowers.len() == 1 && is_unpartitioned(&table.partitioning) { placement::place_at_home } else { placement::place };
+            let map = place(self.state, storage, &lowers, self.ids.run(lowers.len())?)?;
             (IndexScope::Global { partitioning, maintenance: draft.maintenance }, Some(map))
         };
         let index = Index {
@@ -403,6 +406,11 @@ impl<'a> TableBuilder<'a> {
         let partition_columns = if hashed > 0 { attnums[..hashed].to_vec() } else { attnums.clone() };
         Ok((Partitioning { method, policy: PartitionPolicy::Fixed, columns: partition_columns, key_columns: attnums, key }, lowers))
     }
+}
+
+/// Whether a table was made without any wish about its partitions.
+fn is_unpartitioned(partitioning: &Partitioning) -> bool {
+    partitioning.policy == PartitionPolicy::Dynamic && partitioning.key.hash_buckets == 1
 }
 
 /// How a relation is partitioned, in words.
