@@ -3,9 +3,22 @@
 //! An [`Instant`] is always a point in true time, so that timers can be set to it. Durations are counted by the node's clock.
 
 use std::ops::{Add, AddAssign, Sub, SubAssign};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use common::simulation::clock_rate;
+
+/// Periodic timers of all replicas of a process fire together, this far apart. An idle process then wakes once for all its groups, and their
+/// heartbeats share packets.
+pub(crate) const TICK: Duration = Duration::from_millis(50);
+
+static FIRST_TICK: LazyLock<tokio::time::Instant> = LazyLock::new(tokio::time::Instant::now);
+
+/// Sleeps until the first tick after a deadline.
+pub(crate) fn tick_after(deadline: tokio::time::Instant) -> tokio::time::Sleep {
+    let past = deadline.saturating_duration_since(*FIRST_TICK).as_nanos() % TICK.as_nanos();
+    tokio::time::sleep_until(deadline + TICK - Duration::from_nanos(past as u64))
+}
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Instant(pub(crate) tokio::time::Instant);

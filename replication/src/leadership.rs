@@ -18,6 +18,7 @@ use storage::Frame;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
+use crate::clock::{TICK, tick_after};
 use crate::machine::Raft;
 use crate::raft::{LEASE, Metrics, Payload, Types, Vote};
 
@@ -27,8 +28,7 @@ pub const FRAME_BYTES_MAX: usize = rpc::grpc::MESSAGE_MAX - (8 << 20);
 const ENTRY_BYTES: usize = 1 << 20;
 /// A leader whose lease has lapsed for this long gives up.
 const LEASE_WAIT: Duration = Duration::from_secs(1);
-/// Between looks at the lease, and between attempts to propose without one.
-const LEASE_POLL: Duration = Duration::from_millis(50);
+/// Between attempts to propose without a lease.
 const PROPOSE_PAUSE: Duration = Duration::from_millis(10);
 
 /// The term has ended. What was proposed and not answered may still be committed.
@@ -163,8 +163,8 @@ impl Term {
     /// Returns when the vote has changed, or the lease has lapsed for too long.
     async fn watch_lease(&self) {
         let mut looks = 0;
-        while self.is_current(&self.metrics.borrow_watched()) && LEASE_POLL * looks < LEASE_WAIT {
-            tokio::time::sleep(LEASE_POLL).await;
+        while self.is_current(&self.metrics.borrow_watched()) && TICK * looks < LEASE_WAIT {
+            tick_after(tokio::time::Instant::now()).await;
             // Looks are counted, and not time: a process that stood still may find that nobody has missed it.
             let is_valid = self.lease_age().is_some_and(|age| age < LEASE) || simulation::has_bug(InjectedBug::LeaseNeverExpires);
             looks = if is_valid { 0 } else { looks + 1 };

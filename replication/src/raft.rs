@@ -12,12 +12,12 @@ use openraft::{AsyncRuntime, Config, OptionalSend, SnapshotPolicy, StepDownPolic
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::clock::{Instant, true_time};
+use crate::clock::{Instant, tick_after, true_time};
 
-/// Between a leader's heartbeats.
-const HEARTBEAT_MS: u64 = 100;
+/// Between a leader's heartbeats, at least: they go with every second [tick](crate::clock::TICK).
+const HEARTBEAT_MS: u64 = 75;
 /// A follower refuses votes for the larger of these after its leader's last message, and campaigns a random time between them after that.
-const ELECTION_MIN_MS: u64 = 180;
+const ELECTION_MIN_MS: u64 = 100;
 const ELECTION_MAX_MS: u64 = 320;
 /// How long a follower refuses votes.
 pub(crate) const VOTE_SILENCE: Duration = Duration::from_millis(ELECTION_MAX_MS);
@@ -144,7 +144,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        tokio::time::sleep_until(deadline.0)
+        tick_after(deadline.0)
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {

@@ -15,9 +15,9 @@ use crate::error::{NOT_LEADER, REFUSED, RpcError, is_lost_answer};
 use crate::worker_api::Answer;
 
 /// While a call is unanswered, the replicas are asked this often whether another one leads.
-const PATIENCE: Duration = Duration::from_millis(200);
+const PATIENCE: Duration = Duration::from_millis(100);
 /// How long the answer of a former leader is still waited for: it may be on its way.
-const GRACE: Duration = Duration::from_millis(50);
+const GRACE: Duration = Duration::from_millis(30);
 /// Attempts of one call.
 const ATTEMPTS_MAX: u32 = 32;
 /// Before a replica that has just failed a call gets it again; this much longer with each attempt.
