@@ -13,6 +13,7 @@ use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
+use executor::execute::Origin;
 use executor::hosts::{Running, StatementRunner};
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
@@ -68,7 +69,7 @@ impl StatementRunner for Dispatcher {
         prepared: &'a Arc<Prepared>,
         parameters: Vec<Datum>,
     ) -> Running<'a, StatementResult> {
-        Box::pin(execute(session, prepared, parameters))
+        Box::pin(execute(session, prepared, parameters, Origin::Nested))
     }
 
     fn execute_utility<'a>(
@@ -107,6 +108,7 @@ pub(crate) async fn execute(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     parameters: Vec<Datum>,
+    origin: Origin,
 ) -> Result<StatementResult, Report> {
     session.take_over_settings();
     session.refuse_in_failed_block(&prepared.statement)?;
@@ -126,7 +128,7 @@ pub(crate) async fn execute(
     let is_stale_alone = may_be_stale && Box::pin(session.begin_stale_read(&current)).await;
     let is_alone = is_stale_alone || (kind.queries() && keeps_together && session.open_block(true));
     let result = match read_only::check(session, &current.bound) {
-        Ok(()) => run(session, &current, parameters, kind).await,
+        Ok(()) => run(session, &current, parameters, kind, origin).await,
         Err(refused) => Err(refused),
     };
     match result {
@@ -154,12 +156,13 @@ async fn run(
     prepared: &Arc<Prepared>,
     parameters: Vec<Datum>,
     kind: transaction_control::StatementKind,
+    origin: Origin,
 ) -> Result<StatementResult, Report> {
     if kind.queries() {
         let coordinator = Arc::clone(&session.coordinator);
         session.transaction.begin_query(&coordinator).await?;
     }
-    executor::execute::execute(session, prepared, parameters).await
+    executor::execute::execute(session, prepared, parameters, origin).await
 }
 
 /// The statement as the newest catalog version understands it: bound again when the schema has changed since.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use common::datum::Datum;
 use common::error::Report;
+use executor::execute::Origin;
 use executor::hosts::Hosts;
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
@@ -34,7 +35,7 @@ impl Session {
 
     /// Runs a bound statement with its parameters' values.
     pub fn execute(&mut self, prepared: &Arc<Prepared>, parameters: Vec<Datum>) -> impl Future<Output = Result<StatementResult, Report>> {
-        dispatcher::execute(&mut self.state, prepared, parameters)
+        dispatcher::execute(&mut self.state, prepared, parameters, Origin::Client)
     }
 }
 

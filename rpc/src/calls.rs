@@ -87,6 +87,7 @@ calls! {
     Get get(request: GetRequest) -> Vec<Option<FoundRow>>;
     Range range(request: RangeRequest) -> RangeResponse;
     Lock lock(request: LockRequest) -> Vec<LockedRow>;
+    LockToWrite lock_to_write(request: LockRequest) -> Vec<LockedRow>;
     LockTable lock_table(request: LockTableRequest) -> ();
     AdvisoryLock advisory_lock(key: AdvisoryKey, mode: LockMode, wait: LockWait) -> bool;
     AdvisoryUnlock advisory_unlock(session: i32, key: AdvisoryKey, keep: Option<LockMode>) -> ();
@@ -148,7 +149,7 @@ impl WorkerCall {
     /// For a call that takes row or table locks: its transaction, unless it is a statement without one.
     pub fn locker(&self) -> Option<Option<TransactionId>> {
         match self {
-            Self::Lock { request } => Some(Some(request.transaction)),
+            Self::Lock { request } | Self::LockToWrite { request } => Some(Some(request.transaction)),
             Self::LockTable { request } => Some(Some(request.transaction)),
             Self::Write { request } => Some(Some(request.transaction)),
             Self::Undo { request } => Some(Some(request.transaction)),

@@ -20,6 +20,11 @@ pub fn is_lost_answer(error: &common::error::Report) -> bool {
         )
 }
 
+/// Whether a node could not read a call, and so has not carried it out: its protocol version is older than the call.
+pub fn is_unknown_call(error: &common::error::Report) -> bool {
+    error.sqlstate == SqlState::PROTOCOL_VIOLATION
+}
+
 /// A group as messages name it.
 #[derive(Clone, Copy, Debug)]
 pub struct Named(pub GroupId);

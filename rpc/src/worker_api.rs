@@ -6,7 +6,8 @@
 //! which holds row locks, provisional writes and, later, a vote:
 //!
 //! 1. [`WorkerApi::lock`] and [`WorkerApi::write`] take row locks; writes of a statement that commits by itself travel in
-//!    [`CommitRequest::writes`] instead, so that the common statement is one message.
+//!    [`CommitRequest::writes`] instead, so that the common statement is one message. A write that nothing can refuse once its row is locked
+//!    needs no call of its own either: after [`WorkerApi::lock_to_write`] the coordinator may buffer it until the commit.
 //! 2. One group: [`WorkerApi::commit`] appends all shards' changes as one framed record, takes the commit timestamp after the locks are held, and answers
 //!    it. Several groups: [`WorkerApi::prepare`] at all of them in one round, each with the names of all. Each takes a prepare timestamp from
 //!    the oracle after its locks are held and makes its vote durable. The transaction **is committed** once all votes are durable; its
@@ -279,6 +280,9 @@ pub struct WriteRequest {
     pub stage: u32,
     /// Whether the commit will be validated, so that the keys must be remembered.
     pub is_serializable: bool,
+    /// All rows were locked by [`WorkerApi::lock_to_write`], so their partitions' epochs are not checked again.
+    #[serde(default)]
+    pub is_admitted: bool,
 }
 
 /// The answer to a write.
@@ -332,6 +336,9 @@ pub struct CommitRequest {
     pub is_known: bool,
     /// Of a serializable transaction.
     pub validation: Option<Validation>,
+    /// As [`WriteRequest::is_admitted`]. The commit is then logged with its id, as that of a transaction with provisional writes is.
+    #[serde(default)]
+    pub is_admitted: bool,
 }
 
 /// The answer to a commit.
@@ -355,6 +362,9 @@ pub struct PrepareRequest {
     pub is_known: bool,
     /// Of a serializable transaction.
     pub validation: Option<Validation>,
+    /// As [`WriteRequest::is_admitted`].
+    #[serde(default)]
+    pub is_admitted: bool,
 }
 
 /// The answer to a prepare.
@@ -483,6 +493,9 @@ pub trait WorkerApi: Send + Sync {
     async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream>;
     /// Locks rows.
     async fn lock(&self, request: LockRequest) -> Answer<Vec<LockedRow>>;
+    /// Locks rows, and admits the transaction as a writer of their partition, as a write does: schema changes, LOCK TABLE and index builds wait for it.
+    /// Since protocol 4.
+    async fn lock_to_write(&self, request: LockRequest) -> Answer<Vec<LockedRow>>;
     /// Locks a table until the transaction ends, against what others do at this group.
     async fn lock_table(&self, request: LockTableRequest) -> Answer<()>;
     /// Locks an advisory key for the session that `wait` names; answers whether it has it (a wait with a limit of its own is an error when it

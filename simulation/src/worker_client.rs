@@ -96,6 +96,14 @@ impl WorkerApi for Client {
         self.call("lock", |worker| async move { worker.lock(request).await }).await
     }
 
+    async fn lock_to_write(&self, mut request: LockRequest) -> Answer<Vec<LockedRow>> {
+        request.is_known = self.is_known(request.is_known);
+        if self.has(Plant::KeptAliveForever) {
+            self.registry.keep_alive_forever(self.link.to, request.transaction);
+        }
+        self.call("lock_to_write", |worker| async move { worker.lock_to_write(request).await }).await
+    }
+
     async fn lock_table(&self, request: LockTableRequest) -> Answer<()> {
         self.call("lock_table", move |worker| async move { worker.lock_table(request).await }).await
     }

@@ -11,7 +11,8 @@
 //! - [`validator`]: the read and write sets of serializable transactions that are committing.
 //!
 //! Operations:
-//! - [`protocol`]: lock, write, undo, commit, prepare and decide; resolving a prepared transaction without its coordinator.
+//! - [`row_locks`]: locks rows by key.
+//! - [`protocol`]: write, undo, commit, prepare and decide; resolving a prepared transaction without its coordinator.
 //! - [`writes`]: checks a request's preconditions and adds its local index entries.
 //! - [`validation`]: the commit check of serializable transactions.
 //! - [`recovery`]: transactions that were undecided at a restart.
@@ -23,6 +24,7 @@ pub(crate) mod participants;
 pub(crate) mod plan;
 pub(crate) mod protocol;
 pub(crate) mod recovery;
+pub(crate) mod row_locks;
 pub(crate) mod validation;
 pub(crate) mod validator;
 pub(crate) mod writes;

@@ -2,6 +2,7 @@
 
 mod maintenance;
 
+use crate::txn::row_locks::Purpose;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -180,7 +181,11 @@ impl WorkerApi for Worker {
     }
 
     async fn lock(&self, request: LockRequest) -> Answer<Vec<LockedRow>> {
-        Ok(self.core.lock(request).await?)
+        Ok(self.core.lock(request, Purpose::Hold).await?)
+    }
+
+    async fn lock_to_write(&self, request: LockRequest) -> Answer<Vec<LockedRow>> {
+        Ok(self.core.lock(request, Purpose::Write).await?)
     }
 
     async fn lock_table(&self, request: LockTableRequest) -> Answer<()> {

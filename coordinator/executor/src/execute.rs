@@ -21,10 +21,24 @@ use crate::session::SessionState;
 use crate::session::definer::prepare_again;
 use crate::stale_map::{STALE_ATTEMPTS, STALE_PAUSE, is_stale};
 use crate::write::{insert, instead_of, modifying_ctes, update_delete};
-use crate::{cursors, explain, triggers};
+use crate::{cursors, explain, transaction_control, triggers};
+
+/// Who runs a statement.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Origin {
+    /// Nothing else of its transaction runs meanwhile, so its write may be buffered.
+    Client,
+    /// Another statement, which may read what it has written.
+    Nested,
+}
 
 /// Runs a statement. One whose plan met a stale partition map, which no worker carried out, runs again with a newer one.
-pub async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>, parameters: Vec<Datum>) -> Result<StatementResult, Report> {
+pub async fn execute(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    parameters: Vec<Datum>,
+    origin: Origin,
+) -> Result<StatementResult, Report> {
     if let Some(denied) = &prepared.denied {
         return Err(Report::clone(denied));
     }
@@ -34,7 +48,7 @@ pub async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>, param
     let mut current = Arc::clone(prepared);
     let before = session.transaction.mark();
     for _ in 0..STALE_ATTEMPTS {
-        let done = match execute_once(session, &current, &parameters).await {
+        let done = match execute_once(session, &current, &parameters, origin).await {
             Ok(result) => begun(result).await,
             Err(error) => Err(error),
         };
@@ -42,7 +56,7 @@ pub async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>, param
             Err(error) if is_stale(&error) => {
                 tokio::time::sleep(STALE_PAUSE).await;
                 // One worker may have carried out its part where another refused.
-                session.transaction.undo(before).await?;
+                session.transaction.undo(&before).await?;
                 current = prepare_again(session, &current)?;
                 if current.has_consequences {
                     return foreign_keys::execute(session, &current, parameters).await;
@@ -51,7 +65,7 @@ pub async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>, param
             other => return other.map_err(|error| redact(session, &current, error)),
         }
     }
-    execute_once(session, &current, &parameters).await
+    execute_once(session, &current, &parameters, origin).await
 }
 
 /// Waits for the first batch of a query: a stale partition map is met before it.
@@ -64,7 +78,7 @@ async fn begun(result: StatementResult) -> Result<StatementResult, Report> {
 
 /// Runs a statement without parameters inside of another one.
 pub fn execute_inside<'a>(session: &'a mut SessionState, prepared: &'a Arc<Prepared>) -> BoxFuture<'a, Result<StatementResult, Report>> {
-    Box::pin(execute(session, prepared, Vec::new()))
+    Box::pin(execute(session, prepared, Vec::new(), Origin::Nested))
 }
 
 /// Runs a statement in an open block, and what its foreign keys demand; again when something of it met a stale partition map.
@@ -81,7 +95,7 @@ pub(crate) async fn execute_checked(
         match execute_with_consequences(session, &current, &parameters).await {
             Err(error) if is_stale(&error) && attempt < STALE_ATTEMPTS => {
                 tokio::time::sleep(STALE_PAUSE).await;
-                session.transaction.undo(before).await?;
+                session.transaction.undo(&before).await?;
                 session.transaction.forget_deferred(&deferred);
                 current = prepare_again(session, &current)?;
             }
@@ -98,14 +112,30 @@ async fn execute_with_consequences(
     parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
     let written = triggers::before_statement(session, &prepared.bound.statement).await?;
-    let result = execute_once(session, prepared, parameters).await?;
+    let result = execute_once(session, prepared, parameters, Origin::Nested).await?;
     foreign_keys::check::finish_statement(session).await?;
     triggers::after_statement(session, &written).await?;
     Ok(result)
 }
 
-async fn execute_once(session: &mut SessionState, prepared: &Arc<Prepared>, parameters: &[Datum]) -> Result<StatementResult, Report> {
+async fn execute_once(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    parameters: &[Datum],
+    origin: Origin,
+) -> Result<StatementResult, Report> {
     cursors::statements::check(session, prepared)?;
+    // Only the point path looks into the transaction's write buffer.
+    session.statement.may_buffer = origin == Origin::Client && prepared.bound.locking.is_empty() && !prepared.bound.calls_routines;
+    if let Some(point) = prepared.point.as_ref().filter(|_| session.statement.may_buffer)
+        && let Some(result) = point.execute(session, prepared, parameters).await?
+    {
+        return Ok(result);
+    }
+    session.statement.may_buffer = false;
+    if !transaction_control::ends_block(&prepared.statement) {
+        session.flush().await?;
+    }
     if !prepared.bound.locking.is_empty() {
         return for_update::execute(session, prepared, parameters).await;
     }

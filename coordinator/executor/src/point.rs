@@ -6,6 +6,8 @@
 //!   as they are.
 //! - INSERT of one row: one commit with `Precondition::Absent`.
 //! - UPDATE and DELETE: a lock, which answers the newest row, then a commit: no re-check is needed, the row cannot change in between.
+//! - In a block, a write that changes no index entry is one call, which locks the row (`row_lock`). The write stays in the transaction's buffer, where
+//!   point statements find it. Any other statement flushes the buffer first.
 //!
 //! What is not as simple as that (ON CONFLICT, RETURNING of expressions over several tables, volatile functions) gives no template, and the
 //! general path takes it.
@@ -20,6 +22,7 @@ mod key;
 mod partitioned;
 mod planner;
 pub(crate) mod range;
+mod row_lock;
 mod select;
 
 use std::sync::Arc;

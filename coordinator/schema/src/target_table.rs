@@ -114,6 +114,8 @@ pub struct TargetTable {
     /// (place in the visible row, what makes the value of it)
     generated: Vec<(usize, RowExpression)>,
     pub sync_indexes: Vec<SyncIndex>,
+    /// The places in the stored row that index entries may be made of.
+    indexed: BTreeSet<usize>,
     /// The place of the hidden row id.
     pub row_id: Option<usize>,
     /// The constraint that the table's own key enforces.
@@ -188,6 +190,7 @@ impl TargetTable {
             domains,
             generated,
             sync_indexes,
+            indexed: indexed_places(state, table),
             row_id: table.columns.iter().position(|c| c.hidden && !c.dropped),
             key_constraint,
             foreign_keys: TableKeys::new(state, table, settings)?,
@@ -222,6 +225,16 @@ impl TargetTable {
     pub fn has_same_keys(&self, a: &[u8], b: &[u8]) -> Result<bool, Report> {
         let (a, b) = (self.decode(a)?, self.decode(b)?);
         Ok(self.key_columns.iter().all(|attnum| a[place(*attnum)] == b[place(*attnum)]))
+    }
+
+    /// Whether rows that come or go have index entries.
+    pub fn has_indexes(&self) -> bool {
+        !self.indexed.is_empty()
+    }
+
+    /// Whether two forms of a stored row may have different index entries.
+    pub fn changes_entries(&self, old: &[Datum], new: &[Datum]) -> bool {
+        self.indexed.iter().any(|&at| old.get(at) != new.get(at))
     }
 
     /// Where the table's rows go.
@@ -535,6 +548,15 @@ impl SyncIndex {
         row::encode_row(&self.value_types, &value, &mut out).map_err(|e| e.report())?;
         Ok(Some(IndexEntry { key: key.into(), value: out.into(), is_unique }))
     }
+}
+
+fn indexed_places(state: &CatalogState, table: &Table) -> BTreeSet<usize> {
+    let indexes: Vec<_> = table.indexes.iter().filter_map(|oid| state.index(*oid)).collect();
+    if indexes.iter().any(|index| index.computations().next().is_some()) {
+        return (0..table.columns.len()).collect();
+    }
+    let attnums = indexes.iter().flat_map(|index| index.columns.iter().map(|column| column.attnum).chain(index.include.iter().copied()));
+    attnums.map(place).collect()
 }
 
 /// The table key in the value of an index entry.

@@ -31,7 +31,7 @@ use crate::pending_notifications::Listening;
 use crate::sequences::Sequences;
 use crate::snapshots::{Snapshot, Snapshots};
 use crate::stale_reads::StaleReads;
-use crate::statement_ids::StatementIds;
+use crate::transaction_ids::TransactionIds;
 
 /// How a coordinator runs.
 #[derive(Clone, Debug)]
@@ -138,7 +138,7 @@ pub struct Coordinator {
     pub transactions: LiveTransactions,
     pub snapshots: Arc<Snapshots>,
     pub(crate) stale_reads: StaleReads,
-    pub(crate) statement_ids: StatementIds,
+    pub(crate) transaction_ids: TransactionIds,
     pub planner: Planner,
     pub sequences: Sequences,
     /// When it began, in microseconds since 1970 UTC.
@@ -185,7 +185,7 @@ impl Coordinator {
             transactions: LiveTransactions::default(),
             snapshots: Arc::default(),
             stale_reads,
-            statement_ids: StatementIds::default(),
+            transaction_ids: TransactionIds::default(),
             planner,
             sequences: Sequences::default(),
             schema_changes: Mutex::default(),

@@ -3,7 +3,7 @@
 //! - [`coordinator`]: what all sessions of a node share. Start here. [`peers`] reaches the other coordinators, and [`databases`] tracks who is connected where.
 //! - [`transaction`]: the work at the groups under one id, and its commit. [`transaction_block`]: BEGIN … COMMIT and savepoints. [`deferred`]: checks and
 //!   triggers that wait for the commit. [`commit_phase`]: when a statement cannot be cancelled. [`keep_alive`]: heartbeats to participants.
-//!   `statement_ids`: ids for commits of one message.
+//!   `transaction_ids`: ids, taken in runs.
 //! - [`snapshots`], [`exported_snapshots`] and [`transaction_numbers`]: the snapshots in use, `pg_export_snapshot`, and `pg_xact_status`.
 //! - [`replicas`]: who leads each group, and how far its copies are. `stale_reads`: a snapshot that followers can serve. [`effects`]: whether a statement
 //!   may be run again after a failover.
@@ -39,7 +39,7 @@ pub mod schema_changes;
 pub mod sequences;
 pub mod snapshots;
 mod stale_reads;
-mod statement_ids;
 pub mod transaction;
 pub mod transaction_block;
+mod transaction_ids;
 pub mod transaction_numbers;

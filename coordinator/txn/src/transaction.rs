@@ -3,6 +3,7 @@
 //! A [`Transaction`] is what a statement (or a block) does at the groups under one id. A statement by itself whose writes all go to one group
 //! commits in one message, and needs an id only where that group is replicated. What a session knows of BEGIN … COMMIT is [`crate::transaction_block`].
 
+mod buffer;
 mod commit;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,11 +13,13 @@ use std::time::Duration;
 
 use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, OwnWrites, RelationId, Timestamp, TransactionId};
+use common::sqlstate::SqlState;
 use futures::future::join_all;
 use query::read_log::ReadLog;
-use rpc::worker_api::{LockWait, Outcome, PartitionWrites, ReadingTransaction, UndoRequest, WriteRequest, WriteResponse};
+use rpc::worker_api::{FoundRow, LockWait, Outcome, PartitionWrites, ReadingTransaction, UndoRequest, WriteRequest, WriteResponse};
 use schema::write_set::{Refusal, RefusalKind, WriteSet};
 
+use self::buffer::{Buffered, WriteBuffer};
 use crate::coordinator::Coordinator;
 
 pub use commit::commit_statement;
@@ -61,7 +64,7 @@ struct Participant {
 }
 
 /// A place in a transaction, to go back to.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Mark {
     /// The timestamp of the newest write before it.
     written: Timestamp,
@@ -69,6 +72,8 @@ pub struct Mark {
     stage: u32,
     /// Whether something was written before it that was not undone.
     has_written: bool,
+    /// What was buffered there. It may have been sent since, with a later timestamp, and a return voids that.
+    buffer: WriteBuffer,
 }
 
 /// What a serializable transaction has read, and when.
@@ -91,18 +96,16 @@ pub struct Transaction {
     has_written: bool,
     /// The key spaces that were written.
     relations: BTreeSet<RelationId>,
+    buffer: WriteBuffer,
     serializable: Option<SerializableReads>,
     ended: bool,
 }
 
 impl Transaction {
-    /// Begins: takes an id from the oracle.
+    /// Begins.
     pub async fn begin(coordinator: &Arc<Coordinator>) -> Result<Self, Report> {
-        Ok(Self::with_id(coordinator, TransactionId(coordinator.timestamp().await?.0)))
-    }
-
-    fn with_id(coordinator: &Arc<Coordinator>, id: TransactionId) -> Self {
-        Self {
+        let id = coordinator.transaction_ids.next(coordinator).await?;
+        Ok(Self {
             coordinator: Arc::clone(coordinator),
             id,
             participants: BTreeMap::new(),
@@ -110,9 +113,10 @@ impl Transaction {
             stage: 1,
             has_written: false,
             relations: BTreeSet::new(),
+            buffer: WriteBuffer::default(),
             serializable: None,
             ended: false,
-        }
+        })
     }
 
     /// These reads are validated when it commits. Nothing may have been written yet.
@@ -171,11 +175,12 @@ impl Transaction {
     /// The place that has been reached. Nothing may be on its way.
     pub fn mark(&mut self) -> Mark {
         self.stage += 1;
-        Mark { written: Timestamp(self.written.load(Ordering::Acquire)), stage: self.stage - 1, has_written: self.has_written }
+        let written = Timestamp(self.written.load(Ordering::Acquire));
+        Mark { written, stage: self.stage - 1, has_written: self.has_written, buffer: self.buffer.clone() }
     }
 
     /// Undoes everything that was written since, and lets go of what was locked since.
-    pub async fn undo(&mut self, to: Mark) -> Result<(), Report> {
+    pub async fn undo(&mut self, to: &Mark) -> Result<(), Report> {
         self.stage += 1;
         let (id, coordinator, written, stage) = (self.id, &self.coordinator, &self.written, self.stage);
         let calls = self.participants.iter_mut().filter(|(_, participant)| participant.stage > to.stage).map(|(group, participant)| {
@@ -192,27 +197,74 @@ impl Transaction {
         });
         join_all(calls).await.into_iter().collect::<Result<(), Report>>()?;
         self.has_written = to.has_written;
+        self.buffer = to.buffer.clone();
         Ok(())
     }
 
-    /// Writes provisionally, at all owners at once.
+    /// Buffers the write of one row that [`rpc::worker_api::WorkerApi::lock_to_write`] has locked, and that changes no index entry. Answers `false`, and
+    /// leaves `writes` alone, when they are more than that or there is no room.
+    pub fn buffer(&mut self, version: CatalogVersion, writes: &mut WriteSet) -> bool {
+        if writes.len() != 1 || !self.buffer.has_room(writes.bytes()) {
+            return false;
+        }
+        self.has_written = true;
+        for (group, parts) in writes.take() {
+            for PartitionWrites { relation, partition, writes, .. } in parts {
+                self.relations.insert(relation);
+                writes.into_iter().for_each(|write| self.buffer.put(Buffered { version, group, relation, partition, write }));
+            }
+        }
+        true
+    }
+
+    /// What it has made of a row, if that write is buffered.
+    pub fn buffered(&self, relation: RelationId, key: &[u8]) -> Option<Option<FoundRow>> {
+        self.buffer.get(relation, key).map(|write| write.row.clone().map(|row| FoundRow { version: Timestamp::MAX, row }))
+    }
+
+    /// Whether any write is buffered.
+    pub fn has_buffered(&self) -> bool {
+        !self.buffer.is_empty()
+    }
+
+    /// Sends the buffered writes to their owners, as provisional ones.
+    pub async fn flush(&mut self, wait: LockWait) -> Result<(), Report> {
+        if self.buffer.is_empty() {
+            return Ok(());
+        }
+        let (version, writes) = self.buffer.take();
+        let refusal = self.requests(version, writes, wait, true).send().await?;
+        refusal.map_or(Ok(()), |refusal| Err(late_refusal(&self.coordinator, &refusal)))
+    }
+
+    /// Writes provisionally, at all owners at once, behind what is buffered.
     pub async fn write(&mut self, version: CatalogVersion, writes: &mut WriteSet, wait: LockWait) -> Result<Option<Refusal>, Report> {
-        self.requests(version, writes, wait).send().await
+        if self.has_buffered() {
+            Box::pin(self.flush(wait)).await?;
+        }
+        self.requests(version, writes.take(), wait, false).send().await
     }
 
-    /// Begins to write provisionally; the answer comes from the task, which ends when its handle is dropped.
+    /// Begins to write provisionally; the answer comes from the task, which ends when its handle is dropped. Nothing may be buffered.
     pub fn begin_write(&mut self, version: CatalogVersion, writes: &mut WriteSet, wait: LockWait) -> WriteInFlight {
-        WriteInFlight(common::tasks::spawn("write", self.requests(version, writes, wait).send()))
+        debug_assert!(self.buffer.is_empty(), "writes must not overtake buffered ones");
+        WriteInFlight(common::tasks::spawn("write", self.requests(version, writes.take(), wait, false).send()))
     }
 
-    fn requests(&mut self, catalog_version: CatalogVersion, writes: &mut WriteSet, wait: LockWait) -> Writing {
+    fn requests(
+        &mut self,
+        catalog_version: CatalogVersion,
+        writes: impl IntoIterator<Item = (GroupId, Vec<PartitionWrites>)>,
+        wait: LockWait,
+        is_admitted: bool,
+    ) -> Writing {
         self.has_written = true;
         let (stage, transaction, is_serializable) = (self.stage, self.id, self.serializable.is_some());
-        let requests = writes.take().into_iter().map(|(group, partitions)| {
+        let requests = writes.into_iter().map(|(group, partitions)| {
             self.relations.extend(partitions.iter().map(|part| part.relation));
             let known = self.touch(group);
-            let request = WriteRequest { catalog_version, transaction, partitions, wait, is_known: known.get(), stage, is_serializable };
-            (group, known, request)
+            let is_known = known.get();
+            (group, known, WriteRequest { catalog_version, transaction, partitions, wait, is_known, stage, is_serializable, is_admitted })
         });
         let requests = requests.collect();
         let reads = self.serializable.as_ref().map(|reads| Arc::clone(&reads.log));
@@ -309,6 +361,13 @@ impl Writing {
         });
         first_refusal(join_all(calls).await)
     }
+}
+
+/// The error of a buffered write that its owner has refused after all: it knows of a new unique index that this node did not.
+pub(crate) fn late_refusal(coordinator: &Coordinator, refusal: &Refusal) -> Report {
+    let RefusalKind::Duplicate { constraint: Some(index), .. } = refusal.kind else { return Report::internal("a locked row has changed") };
+    let name = coordinator.state().index(index).map_or_else(|| index.0.to_string(), |index| index.name.clone());
+    Report::new(SqlState::UNIQUE_VIOLATION, format!("duplicate key value violates unique constraint \"{name}\""))
 }
 
 fn note_refusal(reads: &ReadLog, group: GroupId, sent: &[PartitionWrites], refusal: &Refusal) {

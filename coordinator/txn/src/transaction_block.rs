@@ -13,7 +13,7 @@ use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, Oid, RelationId, Timestamp};
 use common::sqlstate::SqlState;
 use query::read_log::ReadLog;
-use rpc::worker_api::{LockWait, ReadAt, Reading};
+use rpc::worker_api::{FoundRow, LockWait, ReadAt, Reading};
 use schema::foreign_keys::CompiledKey;
 use schema::isolation::{Isolation, Modes, NewModes, concurrent_change};
 use schema::write_set::WriteSet;
@@ -22,7 +22,7 @@ use crate::coordinator::Coordinator;
 use crate::deferred::{Deferred, DeferredMark, Task};
 use crate::exported_snapshots::Exporter;
 use crate::snapshots::Snapshot;
-use crate::transaction::{Committed, Mark, SerializableReads, Transaction};
+use crate::transaction::{Committed, Mark, SerializableReads, Transaction, late_refusal};
 
 struct Savepoint {
     name: String,
@@ -321,6 +321,16 @@ impl TransactionBlock {
         Ok(block.transaction.as_mut())
     }
 
+    /// See [`Transaction::buffered`].
+    pub fn buffered(&self, relation: RelationId, key: &[u8]) -> Option<Option<FoundRow>> {
+        self.0.as_ref()?.transaction.as_ref()?.buffered(relation, key)
+    }
+
+    /// The block's transaction, if it has buffered writes and has not failed.
+    pub fn with_buffered(&mut self) -> Option<&mut Transaction> {
+        self.0.as_mut().filter(|block| !block.failed)?.transaction.as_mut().filter(|transaction| transaction.has_buffered())
+    }
+
     /// The place that the block's writes have reached.
     pub fn mark(&mut self) -> Mark {
         let transaction = self.0.as_mut().and_then(|block| block.transaction.as_mut());
@@ -328,7 +338,7 @@ impl TransactionBlock {
     }
 
     /// Undoes what was written and locked since.
-    pub async fn undo(&mut self, to: Mark) -> Result<(), Report> {
+    pub async fn undo(&mut self, to: &Mark) -> Result<(), Report> {
         match self.0.as_mut().and_then(|block| block.transaction.as_mut()) {
             Some(transaction) => transaction.undo(to).await,
             None => Ok(()),
@@ -416,11 +426,11 @@ impl TransactionBlock {
         let Some(block) = &mut self.0 else { return Ok(()) };
         block.savepoints.truncate(place + 1);
         let Some(savepoint) = block.savepoints.last() else { return Ok(()) };
-        let (mark, modes, deferred) = (savepoint.mark, savepoint.modes, savepoint.deferred.clone());
+        let (mark, modes, deferred) = (savepoint.mark.clone(), savepoint.modes, savepoint.deferred.clone());
         // Until the work is undone, the block has failed.
         block.failed = true;
         if let Some(transaction) = &mut block.transaction {
-            transaction.undo(mark).await?;
+            transaction.undo(&mark).await?;
         }
         block.deferred.back_to(&deferred);
         block.modes = modes;
@@ -432,8 +442,9 @@ impl TransactionBlock {
 /// Commits the work that [`TransactionBlock::take`] has given.
 pub async fn commit_taken(work: Option<Transaction>, version: CatalogVersion) -> Result<Option<Timestamp>, Report> {
     let Some(transaction) = work else { return Ok(None) };
+    let coordinator = Arc::clone(transaction.coordinator());
     match transaction.commit(version, &mut WriteSet::default(), LockWait::FOREVER).await? {
         Committed::At(at) => Ok(Some(at)),
-        Committed::Refused(_) => Err(Report::internal("a commit without writes was refused")),
+        Committed::Refused(refusal) => Err(late_refusal(&coordinator, &refusal)),
     }
 }

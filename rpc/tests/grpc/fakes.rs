@@ -183,6 +183,10 @@ impl WorkerApi for FakeWorker {
         Ok(vec![LockedRow::Missing, LockedRow::Skipped])
     }
 
+    async fn lock_to_write(&self, request: LockRequest) -> Answer<Vec<LockedRow>> {
+        self.lock(request).await
+    }
+
     async fn lock_table(&self, request: LockTableRequest) -> Answer<()> {
         self.note(&request);
         Ok(())

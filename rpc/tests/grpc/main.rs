@@ -216,6 +216,7 @@ async fn writes_cross_the_network() {
         is_known: true,
         stage: 1,
         is_serializable: false,
+        is_admitted: false,
     };
     let duplicate = WriteOutcome::Duplicate { at: (0, 1), constraint: Some(Oid(17000)), existing: Bytes::from_static(b"there") };
     assert_eq!(client.write(write.clone()).await.unwrap(), WriteResponse::Refused(duplicate.clone()));
@@ -225,8 +226,15 @@ async fn writes_cross_the_network() {
     assert_eq!(client.undo(undo).await.unwrap(), Timestamp(12));
     worker.assert_last(&undo);
 
-    let commit =
-        CommitRequest { catalog_version, transaction: None, writes: writes(), wait: LockWait::FOREVER, is_known: true, validation: None };
+    let commit = CommitRequest {
+        catalog_version,
+        transaction: None,
+        writes: writes(),
+        wait: LockWait::FOREVER,
+        is_known: true,
+        validation: None,
+        is_admitted: false,
+    };
     assert_eq!(client.commit(commit.clone()).await.unwrap(), CommitResponse::Committed(Timestamp(u64::MAX - 1)));
     worker.assert_last(&commit);
 
@@ -239,6 +247,7 @@ async fn writes_cross_the_network() {
         wait: LockWait::FOREVER,
         is_known: true,
         validation: None,
+        is_admitted: false,
     };
     let refused = PrepareResponse::Refused(WriteOutcome::Changed { at: (1, 2) });
     assert_eq!(client.prepare(prepare.clone()).await.unwrap(), refused);

@@ -32,13 +32,31 @@ fn call_of(kind: &str) -> WorkerCall {
         "read" => WorkerCall::Get { request: read(false) },
         "vote" => WorkerCall::VoteOf { transaction },
         "write" => WorkerCall::Write {
-            request: WriteRequest { catalog_version, transaction, partitions: writes, wait, is_known, stage: 0, is_serializable: false },
+            request: WriteRequest {
+                catalog_version,
+                transaction,
+                partitions: writes,
+                wait,
+                is_known,
+                stage: 0,
+                is_serializable: false,
+                is_admitted: false,
+            },
         },
-        "commit" => {
-            WorkerCall::Commit { request: CommitRequest { catalog_version, transaction: None, writes, wait, is_known, validation } }
-        }
+        "commit" => WorkerCall::Commit {
+            request: CommitRequest { catalog_version, transaction: None, writes, wait, is_known, validation, is_admitted: false },
+        },
         _ => WorkerCall::Prepare {
-            request: PrepareRequest { catalog_version, transaction, participants: Vec::new(), writes, wait, is_known, validation },
+            request: PrepareRequest {
+                catalog_version,
+                transaction,
+                participants: Vec::new(),
+                writes,
+                wait,
+                is_known,
+                validation,
+                is_admitted: false,
+            },
         },
     }
 }

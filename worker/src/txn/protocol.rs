@@ -1,16 +1,15 @@
-//! The protocol of [`rpc::worker_api`] at this worker: locks, provisional writes, commit, votes and decisions.
+//! The protocol of [`rpc::worker_api`] at this worker: provisional writes, commit, votes and decisions.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use common::fail_point;
 use common::ids::{CatalogVersion, ShardId, Timestamp, TransactionId};
-use rpc::locks::{LockMode, LockWait, WaitLimit};
+use rpc::locks::LockWait;
 use rpc::worker_api::{
-    CommitRequest, CommitResponse, LockRequest, LockedRow, Outcome, PartitionWrites, PrepareRequest, PrepareResponse, UndoRequest,
-    Validation, Vote, WriteRequest, WriteResponse,
+    CommitRequest, CommitResponse, Outcome, PartitionWrites, PrepareRequest, PrepareResponse, UndoRequest, Validation, Vote, WriteRequest,
+    WriteResponse,
 };
 use storage::{Frame, Record, TransactionState};
 use tokio::sync::OwnedMutexGuard;
@@ -18,9 +17,10 @@ use tokio::sync::OwnedMutexGuard;
 use crate::commit::{Job, STAMP};
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
-use crate::locks::{Held, LockKey, Owner};
+use crate::locks::{Held, Owner};
 use crate::txn::participants::{DOUBTFUL, IDLE_LIMIT, Participant, Phase, unless_aborted};
 use crate::txn::plan::Plan;
+use crate::txn::recovery::NEVER_HEARD;
 use crate::txn::writes::{Planned, plan};
 
 /// Where the log says what is about a transaction as a whole.
@@ -33,10 +33,6 @@ const VOTE_PATIENCE: Duration = Duration::from_secs(3);
 const VOTE_WAIT: Duration = Duration::from_secs(5);
 /// How long a reader waits for an outcome altogether.
 const RESOLVE_LIMIT: Duration = Duration::from_secs(30);
-/// How long somebody who does not wait for locks waits for the outcome of a commit that is under way.
-const OUTCOME_PATIENCE: Duration = Duration::from_millis(200);
-/// How often a lock that is not waited for is tried again after the outcome of one that had it.
-const OUTCOMES_MAX: u32 = 5;
 /// Between two rounds of asking.
 const RESOLVE_PAUSE: Duration = Duration::from_millis(100);
 
@@ -45,85 +41,22 @@ pub(crate) const LAST_STAGE: u32 = u32::MAX;
 
 pub(crate) type Turn = (Arc<Participant>, OwnedMutexGuard<()>);
 
+/// How the writes of a call come in.
+#[derive(Clone, Copy)]
+struct Admission {
+    version: CatalogVersion,
+    stage: u32,
+    /// See [`WriteRequest::is_admitted`].
+    is_admitted: bool,
+}
+
 impl Core {
-    /// See [`rpc::worker_api::WorkerApi::lock`].
-    pub(crate) async fn lock(self: &Arc<Self>, request: LockRequest) -> Result<Vec<LockedRow>> {
-        let state = self.state(request.catalog_version).await?;
-        self.check(&state, request.relation, request.partition)?;
-        self.refuse_in_doubt(request.relation, Timestamp::MAX)?;
-        let (participant, _turn) = self.turn(request.transaction, request.wait.session, request.is_known).await?;
-        participant.refuse_late(request.stage)?;
-        let mut held = Held::new(&self.locks, Owner::Transaction(request.transaction));
-        let taken = unless_aborted(&participant, self.take_rows(&request, &mut held)).await;
-        participant.keep(request.stage, held);
-        let is_locked = taken.map_err(|error| error.naming_relation(&state))?;
-        let keys: Vec<Bytes> =
-            request.keys.iter().zip(&is_locked).filter(|(_, is_locked)| **is_locked).map(|(key, _)| key.clone()).collect();
-        participant.with_explicit_locks(|locks| locks.add_rows(request.stage, request.relation, request.mode, &keys));
-        // Who was waited for may have changed the table.
-        self.check_writable(&self.cache.current(), request.relation, request.partition)?;
-        let mut found = self.get_locked(&request, keys).await?.into_iter();
-        let row = |is_locked: &bool| {
-            if *is_locked { found.next().flatten().map_or(LockedRow::Missing, LockedRow::Found) } else { LockedRow::Skipped }
-        };
-        Ok(is_locked.iter().map(row).collect())
-    }
-
-    /// Locks the rows of a request; tells which ones it has.
-    async fn take_rows(self: &Arc<Self>, request: &LockRequest, held: &mut Held) -> Result<Vec<bool>> {
-        let key_of = |key: &Bytes| LockKey::row(request.relation, key.clone());
-        self.enter_table(request.relation, LockMode::RowShare, held, request.wait).await?;
-        if request.wait.limit == WaitLimit::Skip {
-            let mut left = request.rows_max.unwrap_or(u32::MAX);
-            let mut is_locked = vec![false; request.keys.len()];
-            for (key, is_locked) in request.keys.iter().zip(&mut is_locked) {
-                *is_locked = left > 0 && self.take_now(held, &key_of(key), request.mode).await?;
-                left -= u32::from(*is_locked);
-            }
-            return Ok(is_locked);
-        }
-        let mut keys: Vec<_> = request.keys.iter().map(key_of).collect();
-        keys.sort_unstable();
-        keys.dedup();
-        for key in keys {
-            if request.wait.limit == WaitLimit::No && self.take_now(held, &key, request.mode).await? {
-                continue;
-            }
-            held.take(key, request.mode, request.wait).await?;
-        }
-        Ok(vec![true; request.keys.len()])
-    }
-
-    /// Takes a lock without waiting for its holder; but one that has voted to commit may have committed already, for all that its client knows, and
-    /// its outcome is on the way.
-    pub(crate) async fn take_now(&self, held: &mut Held, key: &LockKey, mode: LockMode) -> Result<bool> {
-        for _ in 0..OUTCOMES_MAX {
-            if held.take_free(key, mode) {
-                return Ok(true);
-            }
-            let holders = self.locks.holders(key).into_iter().map(|(owner, _)| owner);
-            if !self.await_outcomes(holders).await {
-                return Ok(false);
-            }
-        }
-        Ok(false)
-    }
-
-    /// Waits, not for long, for the outcomes of those that have voted; tells whether one of them has ended.
-    pub(crate) async fn await_outcomes(&self, owners: impl Iterator<Item = Owner>) -> bool {
-        let ids = owners.filter_map(|owner| if let Owner::Transaction(id) = owner { Some(id) } else { None });
-        let voted: Vec<_> =
-            ids.filter_map(|id| self.participants.get(id)).filter(|p| !matches!(p.phase(), Phase::Open | Phase::Writing)).collect();
-        let ended = futures::future::join_all(voted.iter().map(|participant| participant.ended()));
-        !voted.is_empty() && tokio::time::timeout(OUTCOME_PATIENCE, ended).await.is_ok()
-    }
-
     /// See [`rpc::worker_api::WorkerApi::write`].
     pub(crate) async fn write(self: &Arc<Self>, request: WriteRequest) -> Result<WriteResponse> {
         let (participant, _turn) = self.turn(request.transaction, request.wait.session, request.is_known).await?;
         participant.refuse_late(request.stage)?;
-        let (version, stage) = (request.catalog_version, request.stage);
-        let mut plan = match self.plan_for(&participant, (version, stage), request.partitions, request.wait).await? {
+        let entry = Admission { version: request.catalog_version, stage: request.stage, is_admitted: request.is_admitted };
+        let mut plan = match self.plan_for(&participant, entry, request.partitions, request.wait).await? {
             Planned::Refused(outcome) => return Ok(WriteResponse::Refused(outcome)),
             Planned::Ready(plan) => plan,
         };
@@ -163,7 +96,8 @@ impl Core {
     pub(crate) async fn commit(self: &Arc<Self>, request: CommitRequest) -> Result<CommitResponse> {
         let Some(id) = request.transaction else { return self.commit_statement(request).await };
         let (participant, _turn) = self.turn(id, request.wait.session, request.is_known).await?;
-        let mut plan = match self.plan_for(&participant, (request.catalog_version, LAST_STAGE), request.writes, request.wait).await? {
+        let entry = Admission { version: request.catalog_version, stage: LAST_STAGE, is_admitted: request.is_admitted };
+        let mut plan = match self.plan_for(&participant, entry, request.writes, request.wait).await? {
             Planned::Refused(outcome) => return Ok(CommitResponse::Refused(outcome)),
             Planned::Ready(plan) => plan,
         };
@@ -179,10 +113,9 @@ impl Core {
             return Ok(CommitResponse::Committed(at));
         } else {
             let mut frame = plan.frame(|changes| Record::Write { at: STAMP, changes });
-            // The next leader must be able to say that it has committed.
-            frame.extend(
-                self.pipeline.is_replicated().then_some((TRANSACTIONS_SHARD, Record::Decide { transaction: id, outcome: Some(STAMP) })),
-            );
+            // The next leader, or this one after a restart, must be able to say that it has committed.
+            let is_traced = self.pipeline.is_replicated() || request.is_admitted;
+            frame.extend(is_traced.then_some((TRANSACTIONS_SHARD, Record::Decide { transaction: id, outcome: Some(STAMP) })));
             frame
         };
         participant.set_phase(Phase::Busy);
@@ -223,7 +156,8 @@ impl Core {
     /// See [`rpc::worker_api::WorkerApi::prepare`].
     pub(crate) async fn prepare(self: &Arc<Self>, request: PrepareRequest) -> Result<PrepareResponse> {
         let (participant, _turn) = self.turn(request.transaction, request.wait.session, request.is_known).await?;
-        let mut plan = match self.plan_for(&participant, (request.catalog_version, LAST_STAGE), request.writes, request.wait).await? {
+        let entry = Admission { version: request.catalog_version, stage: LAST_STAGE, is_admitted: request.is_admitted };
+        let mut plan = match self.plan_for(&participant, entry, request.writes, request.wait).await? {
             Planned::Refused(outcome) => return Ok(PrepareResponse::Refused(outcome)),
             Planned::Ready(plan) => plan,
         };
@@ -383,7 +317,10 @@ impl Core {
                         tracing::warn!(id = %participant.id, %error, "a transaction could not be aborted");
                     }
                 }
-                Phase::Prepared(_) if silent(&participant, VOTE_PATIENCE) && participant.asking.try_lock().is_ok() => {
+                Phase::Prepared(_)
+                    if (participant.heard() == NEVER_HEARD || silent(&participant, VOTE_PATIENCE))
+                        && participant.asking.try_lock().is_ok() =>
+                {
                     let core = Arc::clone(self);
                     common::tasks::spawn("learn_outcome", async move {
                         if let Err(error) = core.ask(&participant).await {
@@ -433,14 +370,23 @@ impl Core {
     async fn plan_for(
         self: &Arc<Self>,
         participant: &Arc<Participant>,
-        (version, stage): (CatalogVersion, u32),
+        Admission { version, stage, is_admitted }: Admission,
         writes: Vec<PartitionWrites>,
         wait: LockWait,
     ) -> Result<Planned> {
         let mut held = Held::new(&self.locks, Owner::Transaction(participant.id));
         let planned = unless_aborted(participant, async {
-            let (state, writing) = self.admit_writes(version, &writes, &mut held, wait).await?;
-            participant.keep_writing(stage, writing);
+            let state = if is_admitted {
+                let admitted = participant.written_relations();
+                if !writes.iter().all(|part| admitted.contains(&part.relation)) {
+                    return Err(WorkerError::TransactionEnded(participant.id));
+                }
+                self.state(version).await?
+            } else {
+                let (state, writing) = self.admit_writes(version, &writes, &mut held, wait).await?;
+                participant.keep_writing(stage, writing);
+                state
+            };
             plan(self, state, writes, Some(participant.id), &mut held, wait).await
         })
         .await;

@@ -16,6 +16,9 @@ use crate::txn::explicit_locks::ExplicitLocks;
 use crate::txn::participants::{Participant, Phase};
 use crate::txn::protocol::{LAST_STAGE, abort_frame};
 
+/// When a recovered participant was last heard of. Its decision may have been lost, so it asks for the outcome at once.
+pub(crate) const NEVER_HEARD: Duration = Duration::ZERO;
+
 impl Core {
     /// Takes up what was open when the worker stopped: transactions without a prepare are aborted, the others get their locks back.
     pub(crate) async fn recover_transactions(self: &Arc<Self>) -> Result<()> {
@@ -28,7 +31,7 @@ impl Core {
                     self.pipeline.defer(abort_frame(recovered.id));
                 }
                 TransactionState::Prepared { at, participants } => {
-                    let participant = self.participants.enter(recovered.id, Duration::ZERO, || true)?;
+                    let participant = self.participants.enter(recovered.id, NEVER_HEARD, || true)?;
                     self.recover_explicit_locks(&participant)?;
                     participant.keep_entered(self.validator.enter_recovered(recovered.id));
                     participant.set_written();

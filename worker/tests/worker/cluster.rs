@@ -330,6 +330,7 @@ impl Cluster {
                 wait: LockWait::FOREVER,
                 is_known: false,
                 validation: None,
+                is_admitted: false,
             })
             .await
             .unwrap()

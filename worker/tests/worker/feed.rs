@@ -94,6 +94,7 @@ async fn transactions_are_fed_when_they_are_decided() {
         is_known: false,
         stage: 0,
         is_serializable: false,
+        is_admitted: false,
     };
     first.write(write(open, part(1, 10))).await.unwrap();
     first.write(write(open, part(1, 20))).await.unwrap();
@@ -113,6 +114,7 @@ async fn transactions_are_fed_when_they_are_decided() {
             wait: LockWait::FOREVER,
             is_known: false,
             validation: None,
+            is_admitted: false,
         };
         let PrepareResponse::Voted(vote) = worker.prepare(request).await.unwrap() else { panic!("refused") };
         at = at.max(vote);
@@ -143,6 +145,7 @@ async fn an_index_that_takes_over_unfinished_entries_is_built() {
         is_known: false,
         stage: 0,
         is_serializable: false,
+        is_admitted: false,
     };
     worker.write(request).await.unwrap();
     let first = cluster.index(&table, false, Some(Maintenance::Async)).await;
@@ -159,6 +162,7 @@ async fn an_index_that_takes_over_unfinished_entries_is_built() {
         wait: LockWait::FOREVER,
         is_known: true,
         validation: None,
+        is_admitted: false,
     };
     worker.commit(commit).await.unwrap();
     let at = cluster.now().await;

@@ -58,6 +58,7 @@ async fn a_unique_index_refuses_a_second_row() {
             wait: LockWait::FOREVER,
             is_known: false,
             validation: None,
+            is_admitted: false,
         };
         let worker = cluster.worker(1);
         async move { worker.commit(request).await.unwrap() }

@@ -52,6 +52,7 @@ async fn a_request_is_applied_as_a_whole_or_not_at_all() {
         wait: LockWait::FOREVER,
         is_known: false,
         validation: None,
+        is_admitted: false,
     };
     let answer = cluster.worker(1).commit(request).await.unwrap();
     assert!(matches!(answer, CommitResponse::Refused(WriteOutcome::Duplicate { at: (1, 0), .. })), "{answer:?}");
@@ -66,6 +67,7 @@ async fn a_request_is_applied_as_a_whole_or_not_at_all() {
         wait: LockWait::FOREVER,
         is_known: false,
         validation: None,
+        is_admitted: false,
     };
     let answer = cluster.worker(1).commit(request).await.unwrap();
     assert!(matches!(answer, CommitResponse::Refused(WriteOutcome::Duplicate { at: (0, 1), .. })), "{answer:?}");
@@ -114,6 +116,7 @@ async fn another_epoch_is_refused() {
         wait: LockWait::FOREVER,
         is_known: false,
         validation: None,
+        is_admitted: false,
     };
     let error = cluster.worker(1).commit(request).await.unwrap_err();
     assert_eq!((error.sqlstate, error.retryable), (SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, true));
@@ -170,6 +173,7 @@ async fn snapshots_are_consistent_under_load() {
                     wait: LockWait::FOREVER,
                     is_known: false,
                     validation: None,
+                    is_admitted: false,
                 };
                 if matches!(cluster.worker(1).commit(request).await.unwrap(), CommitResponse::Committed(_)) {
                     done += 1;

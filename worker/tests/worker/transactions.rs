@@ -30,6 +30,7 @@ pub(crate) async fn write(cluster: &Cluster, table: &TestTable, transaction: Tra
             is_known: false,
             stage: 0,
             is_serializable: false,
+            is_admitted: false,
         })
         .await
 }
@@ -42,6 +43,7 @@ pub(crate) fn commit(cluster: &Cluster, transaction: TransactionId, writes: Vec<
         wait: LockWait::FOREVER,
         is_known: false,
         validation: None,
+        is_admitted: false,
     }
 }
 
@@ -55,6 +57,7 @@ pub(crate) fn prepare(cluster: &Cluster, transaction: TransactionId, writes: Vec
         wait: LockWait::FOREVER,
         is_known: false,
         validation: None,
+        is_admitted: false,
     }
 }
 
@@ -103,6 +106,7 @@ async fn what_is_undone_was_never_written() {
         is_known: true,
         stage: 1,
         is_serializable: false,
+        is_admitted: false,
     };
     cluster.worker(1).write(again).await.unwrap();
     let CommitResponse::Committed(_) = cluster.worker(1).commit(commit(&cluster, transaction, Vec::new())).await.unwrap() else {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Timestamp;
-use rpc::worker_api::{FoundRow, LockMode, LockRequest, LockWait, LockedRow, Precondition};
+use rpc::worker_api::{LockMode, Precondition};
 use schema::isolation::concurrent_change;
 use schema::write_set::WriteSet;
 use txn::transaction::{Committed, Transaction};
@@ -15,6 +15,7 @@ use txn::transaction::{Committed, Transaction};
 use crate::point::expression::{Here, PointExpression};
 use crate::point::key::PointKey;
 use crate::point::planner::Planner;
+use crate::point::row_lock::{Locked, RowLock};
 use crate::point::{PointPlan, done};
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
@@ -89,12 +90,15 @@ impl PointChange {
         let keeps_keys = self.keeps_keys(session, prepared, &key, parameters).await?;
         let wait = session.lock_wait();
         let bound = session.transaction.bound();
+        let lock =
+            RowLock { target: &self.key.target, key: &key, wait, admits: session.statement.may_buffer && session.transaction.is_open() };
         let mut own = None;
         let transaction = match session.transaction.transaction(&coordinator).await? {
             Some(transaction) => transaction,
             None => own.insert(Transaction::begin(&coordinator).await?),
         };
-        let Some(found) = self.lock(transaction, &key, keeps_keys, wait).await? else {
+        let Locked { row, is_admitted } = self.lock(transaction, lock, keeps_keys).await?;
+        let Some(found) = row else {
             if !bound.is_none() {
                 return Err(concurrent_change(true));
             }
@@ -114,11 +118,11 @@ impl PointChange {
             return Ok(None);
         }
         let mut writes = WriteSet::default();
-        // The row is locked: it cannot have changed.
-        let returned = match &self.assignments {
+        let (returned, changes_entries) = match &self.assignments {
             None => {
+                // The row is locked: it cannot have changed.
                 target.add_delete(&mut writes, key, &old, Precondition::None)?;
-                self.returning.as_ref().map(|r| r.row(&visible, &[], parameters)).transpose()?
+                (self.returning.as_ref().map(|r| r.row(&visible, &[], parameters)).transpose()?, target.has_indexes())
             }
             Some(assignments) => {
                 let mut new = assigned(assignments, session, prepared, &visible, parameters)?;
@@ -130,9 +134,18 @@ impl PointChange {
                     stored[at] = value;
                 }
                 target.add_update(&mut writes, key, &old, &stored, Precondition::None)?;
-                returned
+                (returned, target.changes_entries(&old, &stored))
             }
         };
+        if is_admitted && !changes_entries && session.buffer(target.version, &mut writes).await? {
+            return Ok(Some(returned));
+        }
+        self.write(session, own, writes).await.map(|()| Some(returned))
+    }
+
+    /// Writes the locked row; `own` is the transaction of a statement by itself, which commits.
+    async fn write(&self, session: &mut SessionState, own: Option<Transaction>, mut writes: WriteSet) -> Result<(), Report> {
+        let (target, wait) = (&self.key.target, session.lock_wait());
         let refusal = match own {
             Some(own) => match own.commit(target.version, &mut writes, wait).await? {
                 Committed::At(at) => {
@@ -147,7 +160,7 @@ impl PointChange {
             let report = target.duplicate_error(&refusal, &session.state(), session.settings.format());
             return Err(report.unwrap_or_else(|| Report::internal("a locked row has changed")));
         }
-        Ok(Some(returned))
+        Ok(())
     }
 
     /// Whether the block's snapshot has the row: if not, there is nothing to change, whatever others have made of it since.
@@ -177,47 +190,14 @@ impl PointChange {
         Ok(keeps.then_some(found.version))
     }
 
-    async fn lock(
-        &self,
-        transaction: &mut Transaction,
-        key: &Bytes,
-        keeps_keys: Option<Timestamp>,
-        wait: LockWait,
-    ) -> Result<Option<FoundRow>, Report> {
+    async fn lock(&self, transaction: &mut Transaction, lock: RowLock<'_>, keeps_keys: Option<Timestamp>) -> Result<Locked, Report> {
         if let Some(version) = keeps_keys {
-            let found = self.lock_as(LockMode::ForNoKeyUpdate, transaction, key, wait).await?;
-            if found.as_ref().is_none_or(|found| found.version == version) {
-                return Ok(found);
+            let locked = lock.take(transaction, LockMode::ForNoKeyUpdate).await?;
+            if locked.row.as_ref().is_none_or(|found| found.version == version) {
+                return Ok(locked);
             }
         }
-        self.lock_as(self.lock_mode, transaction, key, wait).await
-    }
-
-    async fn lock_as(
-        &self,
-        mode: LockMode,
-        transaction: &mut Transaction,
-        key: &Bytes,
-        wait: LockWait,
-    ) -> Result<Option<FoundRow>, Report> {
-        let target = &self.key.target;
-        let (group, partition) = target.destination().route(key);
-        let known = transaction.touch(group);
-        let request = LockRequest {
-            catalog_version: target.version,
-            transaction: transaction.id(),
-            relation: target.table.storage,
-            partition,
-            keys: vec![key.clone()],
-            mode,
-            wait,
-            rows_max: None,
-            is_known: known.get(),
-            stage: transaction.stage(),
-        };
-        let locked = transaction.coordinator().leader(group)?.lock(request).await?.pop();
-        known.set();
-        Ok(locked.and_then(LockedRow::found))
+        lock.take(transaction, self.lock_mode).await
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use binder::bound::BoundInsert;
+use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
@@ -11,12 +12,14 @@ use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
 use query::row_expression::RowExpression;
+use rpc::worker_api::LockMode;
 use schema::privileges;
 use schema::target_table::TargetTable;
 use schema::write_set::WriteSet;
 
 use crate::point::expression::{Here, PointExpression};
 use crate::point::planner::Planner;
+use crate::point::row_lock::RowLock;
 use crate::point::{PointPlan, done};
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
@@ -117,14 +120,25 @@ impl PointInsert {
         let returned = self.returning.as_ref().map(|r| r.row(&visible, &[], parameters)).transpose()?;
         let (key, stored) = RowIds::default().stored(session, &self.target, visible).await?;
         let mut writes = WriteSet::default();
-        self.target.add_insert(&mut writes, key, &stored)?;
+        self.target.add_insert(&mut writes, key.clone(), &stored)?;
         let wait = session.lock_wait();
-        let refusal = session.write(self.target.version, &mut writes, wait).await?;
+        let may_buffer = session.statement.may_buffer && session.transaction.is_open() && !self.target.has_indexes();
+        let is_buffered = may_buffer && Box::pin(self.buffer(session, &key, &mut writes)).await?;
+        let refusal = if is_buffered { None } else { session.write(self.target.version, &mut writes, wait).await? };
         if let Some(refusal) = refusal {
             let state = session.state();
             let report = self.target.duplicate_error(&refusal, &state, session.settings.format());
             return Err(report.unwrap_or_else(|| Report::internal("a new row was refused as changed")));
         }
         Ok(Some(done("INSERT 0 1".to_owned(), prepared, self.returning.is_some(), returned)))
+    }
+
+    /// Locks the key, and buffers the row if there is none. Otherwise the write finds out what is wrong.
+    async fn buffer(&self, session: &mut SessionState, key: &Bytes, writes: &mut WriteSet) -> Result<bool, Report> {
+        let (coordinator, lock) =
+            (Arc::clone(&session.coordinator), RowLock { target: &self.target, key, wait: session.lock_wait(), admits: true });
+        let Some(transaction) = session.transaction.transaction(&coordinator).await? else { return Ok(false) };
+        let locked = lock.take(transaction, LockMode::ForUpdate).await?;
+        Ok(locked.is_admitted && locked.row.is_none() && transaction.buffer(self.target.version, writes))
     }
 }

@@ -93,6 +93,9 @@ impl PointKey {
         if let Some(reads) = session.transaction.reads() {
             reads.add_key(group, partition, target.table.storage, &key);
         }
+        if let Some(own) = session.transaction.buffered(target.table.storage, &key) {
+            return Ok(own);
+        }
         let context = session.reading(target.version, session.transaction.read_at()).at_group(group);
         let request = GetRequest { context, relation: target.table.storage, partition, keys: vec![key] };
         Ok(session.coordinator.leader(group)?.get(request).await?.pop().flatten())

@@ -20,6 +20,8 @@ pub struct StatementState {
     pub changed_rows: ChangedRows,
     /// Set by TRUNCATE and table rewrites: no row is looked at for foreign keys or triggers.
     pub ignores_row_events: bool,
+    /// Whether the point path may leave its write in the transaction's buffer.
+    pub may_buffer: bool,
 }
 
 /// What a statement has found of rows that it references; they are locked.

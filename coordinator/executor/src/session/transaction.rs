@@ -35,8 +35,8 @@ impl SessionState {
 
     /// Commits the open transaction, its rows and its schema changes together; the time of the rows' commit, if there were any.
     pub async fn commit(&mut self) -> Result<Option<Timestamp>, Report> {
-        if self.transaction.has_deferred()
-            && let Err(error) = run_deferred(self, None).await
+        if (self.transaction.has_deferred() || self.schema_changes.is_some())
+            && let Err(error) = Box::pin(self.finish_writes()).await
         {
             self.rollback().await;
             return Err(error);
@@ -60,6 +60,21 @@ impl SessionState {
             Arc::clone(&self.hosts.statements).after_commit(self).await?;
         }
         Ok(at)
+    }
+
+    /// Before a commit that needs the rows at their owners.
+    async fn finish_writes(&mut self) -> Result<(), Report> {
+        self.flush().await?;
+        if self.transaction.has_deferred() { run_deferred(self, None).await } else { Ok(()) }
+    }
+
+    /// Sends the transaction's buffered writes to their owners.
+    pub(crate) async fn flush(&mut self) -> Result<(), Report> {
+        let wait = self.lock_wait();
+        match self.transaction.with_buffered() {
+            Some(transaction) => Box::pin(transaction.flush(wait)).await,
+            None => Ok(()),
+        }
     }
 
     async fn commit_with(
@@ -233,6 +248,12 @@ impl SessionState {
     /// What the reads of a statement that begins now carry.
     pub fn reading(&self, catalog_version: CatalogVersion, at: ReadAt) -> Reading {
         self.transaction.reading(catalog_version, at, self.lock_wait())
+    }
+
+    /// See [`txn::transaction::Transaction::buffer`].
+    pub(crate) async fn buffer(&mut self, version: CatalogVersion, writes: &mut WriteSet) -> Result<bool, Report> {
+        let coordinator = Arc::clone(&self.coordinator);
+        Ok(self.transaction.transaction(&coordinator).await?.is_some_and(|transaction| transaction.buffer(version, writes)))
     }
 
     /// Writes a statement's rows.

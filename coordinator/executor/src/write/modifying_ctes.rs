@@ -91,7 +91,7 @@ pub(crate) async fn execute(
                 }
                 return Err(concurrent_change(false));
             }
-            Ok(Err(_)) if fires => session.transaction.undo(before).await?,
+            Ok(Err(_)) if fires => session.transaction.undo(&before).await?,
             Ok(Err(_)) => {}
             Ok(Ok((result, writes))) => {
                 write(session, own, writes).await?;

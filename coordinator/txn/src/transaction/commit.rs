@@ -8,7 +8,7 @@
 //! In a replicated group every commit with an id is in the log, so the next leader can always tell; a transaction that it has not committed fails with a
 //! `retryable` 40001, after which a statement by itself is run again.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,7 +41,9 @@ const WAITS_PAUSE: Duration = Duration::from_millis(100);
 /// What the participants are told of the commit.
 struct Last {
     version: CatalogVersion,
-    writes: HashMap<GroupId, Vec<PartitionWrites>>,
+    writes: BTreeMap<GroupId, Vec<PartitionWrites>>,
+    /// Whether the writes are the buffered ones.
+    is_admitted: bool,
     wait: LockWait,
     reads: Option<BTreeMap<GroupId, Validation>>,
 }
@@ -49,6 +51,9 @@ struct Last {
 impl Transaction {
     /// Commits, with the last writes.
     pub async fn commit(mut self, version: CatalogVersion, writes: &mut WriteSet, wait: LockWait) -> Result<Committed, Report> {
+        if !writes.is_empty() && self.has_buffered() {
+            Box::pin(self.flush(wait)).await?;
+        }
         for group in writes.groups().collect::<Vec<_>>() {
             self.touch(group);
         }
@@ -62,7 +67,9 @@ impl Transaction {
             self.abort_now().await;
             return Ok(Committed::At(Timestamp(self.id.0)));
         }
-        let last = Last { version, writes: writes.take().into_iter().collect(), wait, reads };
+        let is_admitted = self.has_buffered();
+        let (planned, writes) = if is_admitted { self.buffer.take() } else { (version, writes.take().into_iter().collect()) };
+        let last = Last { version: version.max(planned), writes, is_admitted, wait, reads };
         commit_phase::begin();
         if self.participants.len() == 1 { self.end_with(last).await } else { self.end_in_background(last).await }
     }
@@ -77,6 +84,7 @@ impl Transaction {
                 wait: LockWait::FOREVER,
                 is_known: participant.known.get(),
                 validation: None,
+                is_admitted: false,
             };
             let leader = self.coordinator.leader(group);
             async move { leader?.commit(request).await }
@@ -141,7 +149,7 @@ impl Transaction {
     }
 
     async fn commit_on_one(&self, last: Last) -> Result<Committed, Report> {
-        let Last { version, writes, wait, mut reads } = last;
+        let Last { version, writes, is_admitted, wait, mut reads } = last;
         let (&group, participant) = self.participants.first_key_value().expect("the caller counted one participant");
         let request = CommitRequest {
             catalog_version: version,
@@ -150,8 +158,9 @@ impl Transaction {
             wait,
             is_known: participant.known.get(),
             validation: reads.as_mut().and_then(|reads| reads.remove(&group)),
+            is_admitted,
         };
-        // A group that is written directly logs the id only with provisional writes.
+        // A group that is written directly logs the id only with provisional or buffered writes.
         let leaves_trace = self.has_written || self.coordinator.runs_raft(group);
         let lost = match commit_at(&self.coordinator, group, request).await {
             Err(error) if is_lost_answer(&error) => error,
@@ -167,7 +176,7 @@ impl Transaction {
     }
 
     async fn commit_on_several(&self, last: Last) -> Result<Committed, Report> {
-        let Last { version, mut writes, wait, mut reads } = last;
+        let Last { version, mut writes, is_admitted, wait, mut reads } = last;
         let names: Vec<GroupId> = self.participants.keys().copied().collect();
         fail_point::reached("coordinator.before_votes");
         let began = self.coordinator.clock.monotonic();
@@ -180,6 +189,7 @@ impl Transaction {
                 wait,
                 is_known: participant.known.get(),
                 validation: reads.as_mut().and_then(|reads| reads.remove(&group)),
+                is_admitted,
             };
             self.vote(group, request)
         });
@@ -294,15 +304,18 @@ pub async fn commit_statement(
     let mut groups = writes.groups();
     match (groups.next(), groups.next()) {
         (None, _) => Ok(Committed::At(Timestamp::MIN)),
-        (Some(group), None) if coordinator.runs_raft(group) => {
-            drop(groups);
-            let id = coordinator.statement_ids.next(coordinator).await?;
-            Transaction::with_id(coordinator, id).commit(version, writes, wait).await
-        }
-        (Some(group), None) => {
+        (Some(group), None) if !coordinator.runs_raft(group) => {
             drop(groups);
             let writes = writes.take().pop().map(|(_, writes)| writes).unwrap_or_default();
-            let request = CommitRequest { catalog_version: version, transaction: None, writes, wait, is_known: false, validation: None };
+            let request = CommitRequest {
+                catalog_version: version,
+                transaction: None,
+                writes,
+                wait,
+                is_known: false,
+                validation: None,
+                is_admitted: false,
+            };
             commit_phase::begin();
             match commit_at(coordinator, group, request).await {
                 // It has no id to ask for.

@@ -1,4 +1,4 @@
-//! Transaction ids for statements that commit in one message. They are taken from the oracle in runs, so that such a statement makes no call for one.
+//! Transaction ids. They are taken from the oracle in runs, so that a transaction makes no call for its own.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -16,9 +16,9 @@ const AGE_MAX: Duration = Duration::from_secs(1);
 
 /// The run in hand, and when it was asked for, by the monotonic clock.
 #[derive(Debug, Default)]
-pub(crate) struct StatementIds(Mutex<(Range<u64>, Duration)>);
+pub(crate) struct TransactionIds(Mutex<(Range<u64>, Duration)>);
 
-impl StatementIds {
+impl TransactionIds {
     /// An id that no other transaction has.
     pub(crate) async fn next(&self, coordinator: &Coordinator) -> Result<TransactionId, Report> {
         let now = coordinator.clock.monotonic();

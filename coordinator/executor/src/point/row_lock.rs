@@ -1,0 +1,57 @@
+//! Locks the row of a point statement. In a block the same call admits the write, which can then be buffered.
+
+use bytes::Bytes;
+use common::error::Report;
+use rpc::error::is_unknown_call;
+use rpc::worker_api::{FoundRow, LockMode, LockRequest, LockWait, LockedRow};
+use schema::target_table::TargetTable;
+use txn::transaction::Transaction;
+
+/// The lock of one row.
+#[derive(Clone, Copy)]
+pub(super) struct RowLock<'a> {
+    pub(super) target: &'a TargetTable,
+    pub(super) key: &'a Bytes,
+    pub(super) wait: LockWait,
+    /// Whether the write is to be admitted with it.
+    pub(super) admits: bool,
+}
+
+/// What a lock has found.
+pub(super) struct Locked {
+    /// The newest row, as the transaction sees it.
+    pub(super) row: Option<FoundRow>,
+    /// Whether its write may be buffered.
+    pub(super) is_admitted: bool,
+}
+
+impl RowLock<'_> {
+    pub(super) async fn take(self, transaction: &mut Transaction, mode: LockMode) -> Result<Locked, Report> {
+        let Self { target, key, wait, admits } = self;
+        let (group, partition) = target.destination().route(key);
+        let (known, leader) = (transaction.touch(group), transaction.coordinator().leader(group)?);
+        let (id, stage) = (transaction.id(), transaction.stage());
+        let request = || LockRequest {
+            catalog_version: target.version,
+            transaction: id,
+            relation: target.table.storage,
+            partition,
+            keys: vec![key.clone()],
+            mode,
+            wait,
+            rows_max: None,
+            is_known: known.get(),
+            stage,
+        };
+        let admitted = if admits { Some(leader.lock_to_write(request()).await) } else { None };
+        let admitted = admitted.filter(|answer| !answer.as_ref().is_err_and(is_unknown_call));
+        let is_admitted = admitted.is_some();
+        let mut rows = match admitted {
+            Some(answer) => answer?,
+            None => leader.lock(request()).await?,
+        };
+        known.set();
+        let row = transaction.buffered(target.table.storage, key).unwrap_or_else(|| rows.pop().and_then(LockedRow::found));
+        Ok(Locked { row, is_admitted })
+    }
+}
