@@ -24,6 +24,7 @@ use catalog::store::{Store as CatalogStore, Stored as StoredCatalog};
 use common::clock::Clock;
 use common::error::{Report, SqlError};
 use common::ids::{GroupId, ReplicaId, WorkerId};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use replication::store::{FOUNDED, Stored};
 use replication::{Peer, ReplicaKey, Store};
@@ -133,21 +134,26 @@ impl Host {
             stop_view: CancellationToken::new(),
         });
         if let Some((files, stored)) = own {
-            let files = Arc::new(files);
-            let service = CatalogService::over(Arc::clone(&files), stored, Arc::clone(&host.around.clock));
-            if !host.options.is_complete {
-                service.initialize(host.options.replicas)?;
-            }
-            host.membership.join(service.cluster());
-            let (slot, around) = (CatalogSlot::new(catalog_slot::FIRST), host.around.clone());
-            host.catalog.store(Some(Arc::clone(&slot)));
-            host.spawn(slot.key, |stop| async move { Box::pin(slot.run_alone(&around, (files, service), &stop)).await });
+            host.start_unreplicated_catalog(files, stored)?;
         } else if let Some(stored) = replica {
             host.store().journal().get(CLUSTER)?.inspect(|cluster| _ = host.membership.join(*cluster));
             let worker = host.store().journal().get(WORKER)?.unwrap_or_default();
             host.start_catalog(stored, Peer { worker, address: host.options.address.clone() });
         }
         Ok(host)
+    }
+
+    fn start_unreplicated_catalog(self: &Arc<Self>, files: CatalogStore, stored: StoredCatalog) -> Result<(), Report> {
+        let files = Arc::new(files);
+        let service = CatalogService::over(Arc::clone(&files), stored, Arc::clone(&self.around.clock));
+        if !self.options.is_complete {
+            service.initialize(self.options.replicas)?;
+        }
+        self.membership.join(service.cluster());
+        let (slot, around) = (CatalogSlot::new(catalog_slot::FIRST), self.around.clone());
+        self.catalog.store(Some(Arc::clone(&slot)));
+        self.spawn(slot.key, |stop| async move { Box::pin(slot.run_alone(&around, (files, service), &stop)).await });
+        Ok(())
     }
 
     fn store(&self) -> &Arc<Store> {
@@ -169,7 +175,14 @@ impl Host {
     }
 
     /// Waits for the catalog, registers, and starts the replicas. Others must be able to call the host by now.
-    pub async fn join(self: &Arc<Self>) -> Result<View, Report> {
+    ///
+    /// The future is boxed so that this crate compiles it, with the replicas' tasks, and not each caller.
+    #[inline(never)]
+    pub fn join(self: &Arc<Self>) -> BoxFuture<'_, Result<View, Report>> {
+        Box::pin(self.register_and_start())
+    }
+
+    async fn register_and_start(self: &Arc<Self>) -> Result<View, Report> {
         let (options, journal) = (&self.options, self.store().journal());
         let (transport, stop) = (Arc::clone(&self.around.transport), self.stop_view.clone());
         let view = View::join(Arc::clone(&transport), self.membership.clone(), self.seeds()?, options.zone.clone(), stop).await?;

@@ -37,6 +37,7 @@ use std::time::Duration;
 
 use common::sqlstate::SqlState;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::{BoxStream, select_all};
 use tokio::net::{TcpListener, UnixListener};
 use tokio_stream::wrappers::{TcpListenerStream, UnixListenerStream};
@@ -76,7 +77,15 @@ pub struct Listeners {
 }
 
 /// Serves clients until `stop`, then ends their connections and waits for them.
-pub async fn serve(dispatcher: Arc<Dispatcher>, listeners: Listeners, stop: CancellationToken) {
+///
+/// The future is boxed so that this crate compiles it, with every statement's path. An `async fn` is compiled by its caller, at the caller's
+/// optimisation level.
+#[inline(never)]
+pub fn serve(dispatcher: Arc<Dispatcher>, listeners: Listeners, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(accept_clients(dispatcher, listeners, stop))
+}
+
+async fn accept_clients(dispatcher: Arc<Dispatcher>, listeners: Listeners, stop: CancellationToken) {
     let coordinator = &dispatcher.coordinator;
     let keeping = common::tasks::spawn("keep_alive", keep_transactions_alive(Arc::clone(coordinator), stop.clone()));
     let keeping_sessions = common::tasks::spawn("keep_sessions", keep_sessions(Arc::clone(coordinator), stop.clone()));

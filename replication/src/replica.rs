@@ -12,6 +12,7 @@ use common::error::Report;
 use common::ids::{LogPosition, Timestamp, WorkerId};
 use common::simulation::{self, InjectedBug};
 use common::sqlstate::SqlState;
+use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, LogIdOptionExt, ServerState, Snapshot};
 use parking_lot::Mutex;
@@ -81,7 +82,14 @@ impl std::fmt::Debug for Replica {
 
 impl Replica {
     /// Opens a replica that the store has. An engine that belongs to no group yet founds one, with this replica as its only member.
-    pub async fn open(store: &Arc<Store>, transport: Arc<dyn Transport>, options: Options) -> Result<Arc<Self>, Report> {
+    ///
+    /// The future is boxed so that this crate compiles it, with all of `openraft`, and not each caller.
+    #[inline(never)]
+    pub fn open(store: &Arc<Store>, transport: Arc<dyn Transport>, options: Options) -> BoxFuture<'_, Result<Arc<Self>, Report>> {
+        Box::pin(Self::start(store, transport, options))
+    }
+
+    async fn start(store: &Arc<Store>, transport: Arc<dyn Transport>, options: Options) -> Result<Arc<Self>, Report> {
         let Options { stored, engine, peer, memory_bytes } = options;
         let (key, machine) = (stored.key, Machine::open(Arc::clone(store), stored, engine, memory_bytes).await?);
         if stored.generation.is_some() && machine.applied().is_none() {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use common::error::Report;
+use futures::future::BoxFuture;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
@@ -28,7 +29,19 @@ use crate::grpc::{
 
 /// Serves calls of other nodes until `stop`; then no new ones are taken, watches end, and running calls have a short time to end.
 /// A call to a part that this node does not have is an error of class 08.
-pub async fn serve(listener: TcpListener, served: Served, membership: Membership, stop: CancellationToken) -> Result<(), Report> {
+///
+/// The future is boxed so that this crate compiles it, and not each caller.
+#[inline(never)]
+pub fn serve(
+    listener: TcpListener,
+    served: Served,
+    membership: Membership,
+    stop: CancellationToken,
+) -> BoxFuture<'static, Result<(), Report>> {
+    Box::pin(accept_calls(listener, served, membership, stop))
+}
+
+async fn accept_calls(listener: TcpListener, served: Served, membership: Membership, stop: CancellationToken) -> Result<(), Report> {
     let closed = CancellationToken::new();
     let server = membership.server().map_err(|e| RpcError::Serve(e.to_string()))?;
     let node = NodeService(Arc::new(Node { served, membership, stop: stop.clone(), closed: closed.clone() }));

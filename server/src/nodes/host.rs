@@ -131,7 +131,7 @@ impl Running<'_> {
         let Self { settings, data, host, served, address, port } = self;
         let joining = async {
             tokio::select! {
-                view = Box::pin(host.join()) => view,
+                view = host.join() => view,
                 reason = host.failed() => Err::<_, Report>(reason),
             }
         };
