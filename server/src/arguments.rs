@@ -151,7 +151,7 @@ pub(crate) struct ClientArguments {
     /// Connections at once [default: 2000].
     #[arg(long, env = "PARTITA_CONNECTIONS_MAX", value_name = "N")]
     pub(crate) connections_max: Option<u64>,
-    /// The memory budget of this process, in MB: statements, and the caches of its workers [default: 2048].
+    /// The memory budget of this process, in MB: statements, and the caches of its workers [default: a quarter of the memory].
     #[arg(long, env = "PARTITA_MEMORY_MB", value_name = "MB")]
     pub(crate) memory_mb: Option<u64>,
 }
@@ -208,7 +208,7 @@ pub(crate) struct WorkerArguments {
     /// Base files of this worker's own group; can grow until it is replicated, not shrink [default: 4].
     #[arg(long, env = "PARTITA_GROUPS", value_name = "N")]
     pub(crate) groups: Option<u64>,
-    /// The memory budget of this process, in MB: fragments of statements, and caches [default: 2048].
+    /// The memory budget of this process, in MB: fragments of statements, and caches [default: a quarter of the memory].
     #[arg(long, env = "PARTITA_MEMORY_MB", value_name = "MB")]
     pub(crate) memory_mb: Option<u64>,
     #[command(flatten)]

@@ -13,6 +13,7 @@ use crate::arguments::{
     StartArguments, WorkerArguments,
 };
 use crate::data_directory::Kind;
+use crate::default_memory;
 use crate::error::{ServerError, invalid, plain};
 
 const DATA: &str = "partita-data";
@@ -25,7 +26,6 @@ const GROUPS: u32 = 4;
 const GROUPS_MAX: u64 = 64;
 const CONNECTIONS: u64 = 2_000;
 const CONNECTIONS_MAX: u64 = 100_000;
-const MEMORY_MB: u64 = 2_048;
 const MEMORY_MB_MIN: u64 = 64;
 const MEMORY_MB_MAX: u64 = 16 << 20;
 
@@ -306,7 +306,8 @@ fn tls(arguments: &ClientArguments, file: &File) -> Result<Option<TlsFiles>, Ser
 }
 
 fn memory(asked_mb: Option<u64>) -> Result<usize, ServerError> {
-    Ok(size(within("memory_mb", asked_mb.unwrap_or(MEMORY_MB), MEMORY_MB_MIN, MEMORY_MB_MAX)? << 20))
+    let asked_mb = asked_mb.unwrap_or_else(|| default_memory::budget_mb().clamp(MEMORY_MB_MIN, MEMORY_MB_MAX));
+    Ok(size(within("memory_mb", asked_mb, MEMORY_MB_MIN, MEMORY_MB_MAX)? << 20))
 }
 
 fn groups(asked: Option<u64>) -> Result<u32, ServerError> {
@@ -355,7 +356,10 @@ mod tests {
         assert_eq!(all.listen.as_deref(), Some(LISTEN));
         assert_eq!(all.join.as_deref(), Some(CATALOG_RPC));
         assert_eq!(all.log.as_deref(), Some(LOG));
-        assert_eq!((all.connections_max, all.memory_mb, all.groups), (Some(CONNECTIONS), Some(MEMORY_MB), Some(u64::from(GROUPS))));
+        assert_eq!(
+            (all.connections_max, all.memory_mb, all.groups),
+            (Some(CONNECTIONS), Some(default_memory::USUAL_MB), Some(u64::from(GROUPS)))
+        );
     }
 
     #[test]

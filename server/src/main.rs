@@ -1,7 +1,7 @@
 //! The `partita` binary: one process as a whole database (`partita start`), or as one node of a cluster (`partita node`, or
 //! `catalog`, `worker`, `coordinator` for one role).
 //!
-//! - [`arguments`]: the command line. [`config`]: what it, the environment, a file and the defaults come to.
+//! - [`arguments`]: the command line. [`config`]: what it, the environment, a file and the defaults come to. [`default_memory`]: the default budget.
 //! - [`data_directory`]: whose directory this is, and that no other process has it.
 //! - [`check`]: verifies a stopped node's directory. [`recover`]: recovers one from the loss of a majority. [`completions`]: completion scripts for shells.
 //! - [`nodes`]: what each kind of process consists of, how it starts and how it stops.
@@ -14,6 +14,7 @@ mod check;
 mod completions;
 mod config;
 mod data_directory;
+mod default_memory;
 mod error;
 mod listeners;
 mod log_filter;

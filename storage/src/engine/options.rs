@@ -48,13 +48,13 @@ impl EngineOptions {
         }
     }
 
-    /// Lowers the sizes of memtables and caches so that [`Self::memory_bytes_max`] is `bytes` at most; none is raised. Set `shards` first.
+    /// Sizes the caches so that [`Self::memory_bytes_max`] is nearly `bytes`. Memtables are only made smaller: recovery replays them. Set `shards` first.
     #[must_use]
     pub fn within(mut self, bytes: usize) -> Self {
         self.memtable_bytes_max = self.memtable_bytes_max.min(bytes / MEMTABLE_PART);
-        self.column_cache_bytes = self.column_cache_bytes.min(bytes / COLUMN_PART);
+        self.column_cache_bytes = bytes / COLUMN_PART;
         let for_pages = bytes.saturating_sub(self.memtable_memory() + self.column_cache_bytes);
-        self.base_cache_bytes = self.base_cache_bytes.min(for_pages / self.page_caches());
+        self.base_cache_bytes = for_pages / self.page_caches();
         self
     }
 

@@ -144,13 +144,13 @@ fn only_the_owner_may_use_the_files() {
 }
 
 #[test]
-fn options_fit_a_memory_budget_and_never_exceed_the_defaults() {
+fn caches_fill_a_memory_budget_and_memtables_keep_their_limit() {
     let defaults = EngineOptions::new("");
-    for (megabytes, shards) in [(24, 1), (24, 8), (24, 64), (100, 8), (1_000, 8)] {
+    for (megabytes, shards) in [(24, 1), (24, 8), (24, 64), (100, 8), (1_000, 8), (64_000, 4)] {
         let within = EngineOptions { shards, ..defaults.clone() }.within(megabytes << 20);
         let total = within.memory_bytes_max();
         assert!(total <= megabytes << 20 && total > megabytes << 19, "{within:?}");
         assert!(within.base_cache_bytes > 64 << 10, "{within:?}");
+        assert!(within.memtable_bytes_max <= defaults.memtable_bytes_max, "{within:?}");
     }
-    assert_eq!(defaults.clone().within(usize::MAX).memory_bytes_max(), defaults.memory_bytes_max());
 }
