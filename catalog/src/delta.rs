@@ -6,12 +6,13 @@
 use std::fmt::Display;
 
 use bytes::Bytes;
-use common::ids::{CatalogVersion, GroupId, Oid, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
 use imbl::ordmap::DiffItem;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
+use crate::objects::rebalancing::PlanId;
 use crate::state::collection::{Collection, Difference, Key};
 use crate::state::contents::Contents;
 use crate::state::terms::Indexed;
@@ -91,7 +92,7 @@ kinds! {
     "pending_table" pending_tables, "sequence" sequences, "view" views,
     "comment" comments, "type" types, "collation" collations, "routine" routines, "operator" operators, "cast" casts, "database" databases,
     "role" roles, "rights" rights, "login_settings" login_settings, "default_privileges" default_privileges, "policy" policies,
-    "statistics" statistics, "coordinator" coordinators
+    "statistics" statistics, "coordinator" coordinators, "plan" plans, "steps" steps, "handover" handovers, "former" formers
 }
 
 fn between(from: &Contents, to: &Contents) -> Delta {
@@ -124,7 +125,7 @@ macro_rules! numeric_ids {
     )*};
 }
 
-numeric_ids!(GroupId, Oid, RelationId, TransactionId, WorkerId);
+numeric_ids!(GroupId, Oid, PartitionId, PlanId, RelationId, TransactionId, WorkerId);
 
 impl Id for String {
     fn parse(text: &str) -> Option<Self> {

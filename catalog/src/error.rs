@@ -58,6 +58,8 @@ pub enum CatalogError {
     /// The store has handed over to a replicated catalog.
     #[error("the catalog has moved")]
     Moved,
+    #[error("there are {0} plans that are proposed or running already")]
+    TooManyPlans(usize),
     #[error("the catalog is out of object ids")]
     OutOfIds,
     #[error("composite type {0} cannot be made a member of itself")]
@@ -111,7 +113,7 @@ impl SqlError for CatalogError {
             Self::Storage { .. } | Self::Damaged { .. } => SqlState::DATA_CORRUPTED,
             Self::Format { .. } | Self::Mismatch(_) => MISMATCH,
             Self::MemberOfItself(_) => SqlState::INVALID_TABLE_DEFINITION,
-            Self::OutOfIds => SqlState::PROGRAM_LIMIT_EXCEEDED,
+            Self::OutOfIds | Self::TooManyPlans(_) => SqlState::PROGRAM_LIMIT_EXCEEDED,
         }
     }
 

@@ -8,6 +8,7 @@
 //! | [`transaction_state`] | the catalog as a transaction with uncommitted schema changes sees it |
 //! | [`dependencies`] | what a bound statement depends on, so that a cached statement need not hold a state |
 //! | [`placement`] | partition maps for new relations |
+//! | [`rebalance`] | makes and runs the plans that move, split and merge partitions |
 //! | [`service`] | what a catalog node does: accept proposals, serve watchers, hand out timestamps and ids, register nodes |
 //! | [`oracle`], [`sequences`] | timestamps and sequence values, which are stored outside the state |
 //! | [`store`] | the catalog node's disk (redb); every change is durable before it is visible |
@@ -23,6 +24,7 @@ pub mod error;
 pub mod objects;
 pub mod oracle;
 pub mod placement;
+pub mod rebalance;
 pub mod sequences;
 pub mod service;
 pub mod state;

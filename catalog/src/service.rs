@@ -11,6 +11,7 @@ use rpc::host_api::Members;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -98,6 +99,8 @@ pub struct CatalogService {
     /// Up to where the votes of each group have their decisions.
     decided: Mutex<HashMap<GroupId, Timestamp>>,
     horizon: Mutex<Horizon>,
+    /// The last horizon, before handovers held it back.
+    unread_below: AtomicU64,
     /// When each coordinator was heard of.
     coordinators: Mutex<HashMap<String, Duration>>,
 }
@@ -128,6 +131,7 @@ impl CatalogService {
             horizon: Mutex::new(Horizon::new(clock.monotonic(), state.coordinators().map(|known| known.name.clone()))),
             published: watch::Sender::new(Arc::clone(&state)),
             state: ArcSwap::new(state),
+            unread_below: AtomicU64::new(0),
             runs,
             proposals: Mutex::new(proposals.into()),
             ids: Numbers::new(&*store, Counter::Ids),
@@ -176,7 +180,10 @@ impl CatalogService {
 
     /// Makes the changes that `work_out` finds for the newest state; none leave it as it is. One caller at a time, so that what was worked
     /// out still holds.
-    fn change(&self, work_out: impl FnOnce(&CatalogState) -> Result<Vec<Change>, CatalogError>) -> Result<CatalogVersion, CatalogError> {
+    pub(crate) fn change(
+        &self,
+        work_out: impl FnOnce(&CatalogState) -> Result<Vec<Change>, CatalogError>,
+    ) -> Result<CatalogVersion, CatalogError> {
         self.change_once(0, work_out)
     }
 
@@ -352,7 +359,14 @@ impl CatalogService {
         self.coordinators.lock().insert(node.clone(), now);
         // The oracle stands still while nothing happens, and the horizon must pass its last timestamp all the same.
         let newest = self.oracle.take(1).unwrap_or(Timestamp::MIN);
-        self.horizon.lock().report(now, newest, node, oldest)
+        let horizon = self.horizon.lock().report(now, newest, node, oldest);
+        self.unread_below.store(horizon.0, Ordering::Relaxed);
+        horizon.min(self.state().kept_for_handovers())
+    }
+
+    /// Nobody has a snapshot below it.
+    pub(crate) fn unread_below(&self) -> Timestamp {
+        Timestamp(self.unread_below.load(Ordering::Relaxed))
     }
 }
 
@@ -467,7 +481,7 @@ mod tests {
         let service = CatalogService::open(directory.path(), Arc::clone(&clock) as Arc<dyn Clock>).unwrap();
         let shadow = |node: &str, relation| {
             let (id, epoch, shard) = (PartitionId(relation), Epoch(1), ShardId(0));
-            let partition = Partition { id, lower: Bytes::new(), epoch, group: GroupId(1), shard };
+            let partition = Partition { epoch, ..Partition::new(id, Bytes::new(), GroupId(1), shard) };
             let map = PartitionMap {
                 relation: RelationId(u32::try_from(relation).unwrap()),
                 partitions: vec![partition],

@@ -10,6 +10,7 @@
 //! | `projection` | the part that a session sees: one database, without other transactions' uncommitted objects |
 //! | `lookups` | indexed lookups |
 //! | [`pending`] | schema changes of transactions that have not committed |
+//! | [`rebalancing`] | plans, and the partitions that are moving or have moved |
 //! | [`databases`], `renumbering` | creating, copying and dropping databases |
 //! | `roles`, `policies`, `statistics`, `temporary` | changes and lookups for these kinds of object |
 //!
@@ -29,6 +30,7 @@ mod lookups;
 pub mod pending;
 mod policies;
 mod projection;
+pub mod rebalancing;
 mod renumbering;
 mod roles;
 mod row_types;
@@ -43,6 +45,7 @@ use common::collations::CollationDefinition;
 use common::ids::{CatalogVersion, Epoch, Oid, PartitionId, RelationId, Timestamp};
 use common::user_types::{UserType, UserTypes};
 use partition::bounds::Bounds;
+use partition::range::KeyRange;
 use serde::{Deserialize, Serialize};
 
 use crate::objects::operators::{Cast, Operator};
@@ -339,6 +342,17 @@ impl CatalogState {
         self.derived.bounds.get(&relation).cloned()
     }
 
+    /// A partition of a relation's map.
+    pub fn partition(&self, relation: RelationId, id: PartitionId) -> Option<&Partition> {
+        self.contents.maps.get(&relation)?.partitions.get(*self.derived.places.get(&relation)?.get(&id)?)
+    }
+
+    /// The keys of a partition, also of a former one.
+    pub fn range_of(&self, relation: RelationId, id: PartitionId) -> Option<KeyRange> {
+        let current = self.derived.places.get(&relation).and_then(|places| places.get(&id)).zip(self.derived.bounds.get(&relation));
+        current.map(|(place, bounds)| bounds.range(*place)).or_else(|| Some(self.former(id)?.placed.range()))
+    }
+
     /// When this version was made.
     pub fn made_at(&self) -> Timestamp {
         self.contents.made_at
@@ -357,10 +371,7 @@ impl CatalogState {
     /// Whether a plan that names this epoch was current at `snapshot`, though it is not any more: what the snapshot sees is as the plan expects it.
     pub fn was_current(&self, relation: RelationId, partition: PartitionId, epoch: Epoch, snapshot: Timestamp) -> bool {
         match self.contents.maps.get(&relation) {
-            Some(map) => {
-                let is_last = |p: &Partition| p.id == partition && p.epoch.0 == epoch.0 + 1;
-                snapshot < map.raised_at && map.partitions.iter().any(is_last)
-            }
+            Some(map) => snapshot < map.raised_at && self.partition(relation, partition).is_some_and(|p| p.epoch.0 == epoch.0 + 1),
             None => self.contents.dropped.get(&relation).is_some_and(|dropped| snapshot < dropped.at && dropped.epoch == Some(epoch)),
         }
     }

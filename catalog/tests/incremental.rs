@@ -15,7 +15,7 @@ use catalog::state::changes::{Change, RoleChange};
 use catalog::state::pending::Step;
 use catalog::state::{CatalogState, PUBLIC_SCHEMA};
 use catalog::transaction_state::TransactionState;
-use common::ids::{CatalogVersion, Epoch, GroupId, Oid, PartitionId, RelationId, ShardId, Timestamp, TransactionId};
+use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, ShardId, Timestamp, TransactionId};
 use common::user_types::Lookup;
 use proptest::prelude::*;
 use serde::Serialize;
@@ -39,8 +39,7 @@ fn index(id: u32, table: &Table) -> Index {
 }
 
 fn map(storage: u32) -> Change {
-    let partition =
-        Partition { id: PartitionId(storage.into()), lower: Bytes::new(), epoch: Epoch(1), group: GroupId(storage % 3), shard: ShardId(0) };
+    let partition = Partition::new(PartitionId(storage.into()), Bytes::new(), GroupId(storage % 3), ShardId(0));
     Change::PutPartitionMap(PartitionMap { relation: RelationId(storage), partitions: vec![partition], raised_at: Timestamp::MIN })
 }
 

@@ -72,7 +72,7 @@ impl Cluster {
 
     async fn beat(&self, id: u32) -> Answer<()> {
         let Registration { id, run, .. } = self.workers[id as usize - 1];
-        self.service.heartbeat(Heartbeat { worker: id, run, log_end: LogPosition(0) }).await
+        self.service.heartbeat(Heartbeat { worker: id, run, log_end: LogPosition(0), protocol: 0 }).await
     }
 
     /// Time passes, and then only these workers are heard.

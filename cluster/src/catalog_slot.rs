@@ -61,6 +61,18 @@ pub(crate) struct Surroundings {
     pub(crate) joined: Arc<SetOnce<Arc<Context>>>,
 }
 
+impl Surroundings {
+    /// Runs a catalog's plans until its tenure has `ended`, once this process can reach the groups.
+    fn rebalance(&self, service: &Arc<CatalogService>, ended: &CancellationToken) {
+        let (joined, service, ended) = (Arc::clone(&self.joined), Arc::clone(service), ended.clone());
+        common::tasks::spawn("rebalance", async move {
+            if let Some(context) = ended.run_until_cancelled(joined.wait()).await {
+                catalog::rebalance::run(service, Arc::clone(&context.environment.directory), ended).await;
+            }
+        });
+    }
+}
+
 /// One copy of the catalog.
 #[derive(Debug)]
 pub(crate) struct CatalogSlot {
@@ -85,6 +97,7 @@ impl CatalogSlot {
         loop {
             let tenure = self.seat.open(Serving { service: Arc::clone(&service), sink: None }, None);
             common::tasks::spawn("watch_workers", Arc::clone(&service).watch_workers(tenure.ended.clone()));
+            around.rebalance(&service, &tenure.ended);
             let wanted = async {
                 let context = around.joined.wait().await;
                 context.await_replication(GROUP).await;
@@ -173,6 +186,7 @@ impl CatalogSlot {
         let service = CatalogService::replicated(contents, Arc::clone(&sink) as Arc<dyn Sink>, Arc::clone(&around.clock));
         let tenure = self.seat.open(Serving { service: Arc::clone(&service), sink: Some(sink) }, Some(Arc::clone(leadership)));
         common::tasks::spawn("watch_workers", Arc::clone(&service).watch_workers(tenure.ended.clone()));
+        around.rebalance(&service, &tenure.ended);
         tracing::info!("this node leads the catalog");
         let steered = async {
             let context = around.joined.wait().await;

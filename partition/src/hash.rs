@@ -16,11 +16,18 @@ pub const HASH_PREFIX_LEN: usize = 2;
 pub const HASH_VALUES: u32 = 1 << 16;
 /// A relation has no fewer buckets, so that there is something to cut by when it grows.
 const BUCKETS_MIN: u32 = 16;
+const GROWING_BUCKETS_MIN: u32 = 256;
 
 /// The buckets of a relation that begins with so many partitions.
 pub fn buckets_for(partitions: u32) -> u32 {
     let partitions = partitions.clamp(1, HASH_VALUES);
     partitions * BUCKETS_MIN.div_ceil(partitions)
+}
+
+/// The same for one that is meant to grow: serial keys spread over no more partitions than there are buckets.
+pub fn buckets_to_grow(partitions: u32) -> u32 {
+    let partitions = partitions.clamp(1, HASH_VALUES);
+    partitions * GROWING_BUCKETS_MIN.div_ceil(partitions)
 }
 
 /// The prefix of the keys in a bucket.

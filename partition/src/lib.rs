@@ -5,12 +5,13 @@
 //! - [`range`]: half-open ranges of keys. [`bounds`]: a relation cut into partitions: route a key, find what a range overlaps.
 //! - [`hash`]: the hash prefix, and split points that cut the hash space evenly.
 //! - [`prune`]: from what a condition says of the key columns to the ranges that it can meet.
-//! - [`balance`]: where new partitions go, and which moves even out the load.
+//! - [`balance`]: where new partitions go, and which moves even out the load. [`cut`]: where a partition may be split.
 //!
 //! Invariant: all ranges are half-open; a boundary key belongs to the right-hand partition.
 
 pub mod balance;
 pub mod bounds;
+pub mod cut;
 pub mod error;
 pub mod hash;
 pub mod json_key;

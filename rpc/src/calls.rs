@@ -7,12 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::catalog_api::{CatalogApi, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall, UpdateStream};
 use crate::error::RpcError;
+use crate::handover_api::{HandoverReply, HandoverRequest};
 use crate::host_api::Members;
 use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
 use crate::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
-    LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, StorageTask,
-    UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadContext,
+    StorageTask, UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
 
 /// Carries out calls that are given as values.
@@ -108,6 +109,7 @@ calls! {
     IndexFresh index_fresh(version: CatalogVersion, index: Oid, storage: RelationId, at: Timestamp, wait_ms: u32) -> bool;
     IndexLag index_lag() -> Vec<IndexLag>;
     BuildIndex build_index(catalog_version: CatalogVersion, index: Oid) -> Result<u64, WriteOutcome>;
+    Handover handover(request: HandoverRequest) -> HandoverReply;
     Sizes sizes(partitions: Vec<(RelationId, PartitionId)>) -> Vec<PartitionSize>;
     Maintain maintain(task: StorageTask) -> ();
     =>
@@ -139,9 +141,14 @@ calls! {
 impl WorkerCall {
     /// The snapshot of a read that a follower may answer.
     pub fn follower_snapshot(&self) -> Option<Timestamp> {
+        self.read_context()?.follower_snapshot()
+    }
+
+    /// What a read carries.
+    pub fn read_context(&self) -> Option<&ReadContext> {
         match self {
-            Self::Get { request } => request.context.follower_snapshot(),
-            Self::Range { request } => request.context.follower_snapshot(),
+            Self::Get { request } => Some(&request.context),
+            Self::Range { request } => Some(&request.context),
             _ => None,
         }
     }

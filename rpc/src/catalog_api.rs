@@ -71,6 +71,9 @@ pub struct Heartbeat {
     pub run: RunId,
     /// The durable end of its log: a directory with a shorter one is an old copy.
     pub log_end: LogPosition,
+    /// The version of the protocol that it speaks; 0 from a node of version 3.
+    #[serde(default)]
+    pub protocol: u32,
 }
 
 /// What is asked of a sequence.

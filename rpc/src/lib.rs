@@ -3,6 +3,7 @@
 //! | module | contents |
 //! | --- | --- |
 //! | [`worker_api`] | what a group's leader does for coordinators and other groups |
+//! | [`handover_api`] | what it does when partitions move, split or merge |
 //! | [`catalog_api`] | what the catalog does for everybody |
 //! | [`coordinator_api`] | what a coordinator does for other coordinators |
 //! | [`calls`] | the methods of the first two as values |
@@ -20,6 +21,7 @@ pub mod coordinator_api;
 pub mod directory;
 pub mod error;
 pub mod grpc;
+pub mod handover_api;
 pub mod host_api;
 pub mod identity;
 pub mod locks;

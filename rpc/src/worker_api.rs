@@ -39,6 +39,7 @@ use common::ids::{CatalogVersion, Epoch, GroupId, Oid, OwnWrites, PartitionId, R
 use futures::Stream;
 use serde::{Deserialize, Serialize};
 
+use crate::handover_api::{HandoverReply, HandoverRequest};
 use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockWaiter, WaitTicket};
 pub use crate::locks::{LockMode, LockWait, WaitLimit};
 
@@ -539,6 +540,9 @@ pub trait WorkerApi: Send + Sync {
     /// Builds a new local index over the rows of the partitions that this group owns (idempotent); answers the number of entries, or the
     /// duplicate that a unique index met.
     async fn build_index(&self, catalog_version: CatalogVersion, index: Oid) -> Answer<Result<u64, WriteOutcome>>;
+    /// Takes part in a move, split or merge of partitions.
+    async fn handover(&self, request: HandoverRequest) -> Answer<HandoverReply>;
+
     /// Sizes of partitions (estimates).
     async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>) -> Answer<Vec<PartitionSize>>;
     /// Carries out a task on the group's disk, and returns when it is done.

@@ -50,6 +50,15 @@ pub(crate) enum Command {
     Worker(WorkerArguments),
     /// A node that clients talk to. A cluster has as many as it likes.
     Coordinator(CoordinatorArguments),
+    /// Plans the moves that make a running cluster even, shows them, asks, and follows them to their end.
+    Rebalance(OperatorArguments),
+    /// Moves everything off a worker of a running cluster, and removes the worker.
+    Drain {
+        /// Its number, as in partita.workers.
+        worker: u32,
+        #[command(flatten)]
+        operator: OperatorArguments,
+    },
     /// Verifies the checksums and the completeness of a stopped node's data directory; changes nothing.
     Check(CheckArguments),
     /// Makes a stopped node usable again after a majority of the replicas is lost for good. It may lose acknowledged commits.
@@ -61,6 +70,17 @@ pub(crate) enum Command {
         /// The shell that will load the script.
         shell: Shell,
     },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct OperatorArguments {
+    /// How to reach the cluster as a superuser, without TLS: a PostgreSQL URL, or pairs such as "host=/tmp port=5433"
+    /// [default: host=127.0.0.1 user=postgres].
+    #[arg(long, env = "PARTITA_URL", value_name = "URL", hide_env_values = true)]
+    pub(crate) url: Option<String>,
+    /// Does not ask.
+    #[arg(long)]
+    pub(crate) yes: bool,
 }
 
 #[derive(Debug, Args)]

@@ -15,6 +15,7 @@ use crate::arguments::{
 use crate::data_directory::Kind;
 use crate::default_memory;
 use crate::error::{ServerError, invalid, plain};
+use crate::rebalance;
 
 const DATA: &str = "partita-data";
 const LISTEN: &str = "127.0.0.1:5432";
@@ -43,6 +44,7 @@ pub(crate) enum Settings {
     Coordinator(CoordinatorSettings),
     Check { data: PathBuf },
     Recover { data: PathBuf, lost: Vec<WorkerId>, groups: u32 },
+    Rebalance(rebalance::Request),
     Certs { directory: PathBuf, hosts: Vec<String> },
     Completions { shell: Shell },
 }
@@ -176,7 +178,7 @@ impl Config {
             Command::Worker(a) => &a.common,
             Command::Coordinator(a) => &a.common,
             Command::Check(a) => &a.common,
-            Command::Certs(_) | Command::Completions { .. } => &CommonArguments::default(),
+            Command::Rebalance(_) | Command::Drain { .. } | Command::Certs(_) | Command::Completions { .. } => &CommonArguments::default(),
         };
         let CommonArguments { config, log } = common;
         let file = File::load(config.as_deref())?;
@@ -193,6 +195,8 @@ impl Config {
             },
             Command::Coordinator(arguments) => Settings::Coordinator(coordinator(arguments, file)?),
             Command::Check(arguments) => Settings::Check { data: arguments.data.or(file.data).unwrap_or_else(|| DATA.into()) },
+            Command::Rebalance(operator) => Settings::Rebalance(rebalance::Request { drained: None, operator }),
+            Command::Drain { worker, operator } => Settings::Rebalance(rebalance::Request { drained: Some(worker), operator }),
             Command::Certs(arguments) => Settings::Certs { directory: arguments.directory, hosts: arguments.hosts },
             Command::Completions { shell } => Settings::Completions { shell },
         };

@@ -17,7 +17,7 @@ use crate::error::ServerError;
 /// The file's name.
 const MARK: &str = "PARTITA";
 /// The format of the directory as a whole; its parts have their own.
-const FORMAT: u32 = 3;
+const FORMAT: u32 = 4;
 /// The line that follows the first complete start.
 const COMPLETE: &str = "complete";
 /// Only the owner gets in: the directory holds all rows and the roles' password hashes.
@@ -223,7 +223,7 @@ mod tests {
         drop(claimed);
         DataDirectory::claim(&path, Kind::Start).unwrap();
         let told = DataDirectory::claim(&path, Kind::Worker).unwrap_err().to_string();
-        assert!(told.ends_with("says \"partita start 3\", not \"partita worker 3\""), "{told}");
+        assert!(told.ends_with("says \"partita start 4\", not \"partita worker 4\""), "{told}");
     }
 
     #[test]
@@ -232,7 +232,7 @@ mod tests {
         std::fs::set_permissions(root.path(), Permissions::from_mode(0o755)).unwrap();
         std::fs::write(root.path().join(MARK), "partita worker 1\n").unwrap();
         let claimed = DataDirectory::claim(root.path(), Kind::Worker).unwrap();
-        assert_eq!(std::fs::read_to_string(root.path().join(MARK)).unwrap(), "partita worker 3\ncomplete\n");
+        assert_eq!(std::fs::read_to_string(root.path().join(MARK)).unwrap(), "partita worker 4\ncomplete\n");
         assert_eq!(root.path().metadata().unwrap().permissions().mode() & 0o777, 0o700);
         assert!(matches!(claimed.require(&claimed.part("worker")), Err(ServerError::PartMissing { .. })));
     }

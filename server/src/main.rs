@@ -4,6 +4,7 @@
 //! - [`arguments`]: the command line. [`config`]: what it, the environment, a file and the defaults come to. [`default_memory`]: the default budget.
 //! - [`data_directory`]: whose directory this is, and that no other process has it.
 //! - [`check`]: verifies a stopped node's directory. [`recover`]: recovers one from the loss of a majority. [`completions`]: completion scripts for shells.
+//! - [`rebalance`]: the commands that rebalance and drain a running cluster.
 //! - [`nodes`]: what each kind of process consists of, how it starts and how it stops.
 //!
 //! Invariants: a process that cannot start says why in one line on stderr and ends with 1; one that is told to stop (SIGINT, SIGTERM)
@@ -19,6 +20,7 @@ mod error;
 mod listeners;
 mod log_filter;
 mod nodes;
+mod rebalance;
 mod recover;
 mod signals;
 
@@ -73,6 +75,7 @@ fn run(arguments: Arguments) -> Result<(), ServerError> {
             Settings::Host(settings) => Box::pin(nodes::host::run(*settings, stop)).await,
             Settings::Recover { data, lost, groups } => Box::pin(recover::run(&data, &lost, groups)).await,
             Settings::Coordinator(settings) => nodes::coordinator::run(settings, stop).await,
+            Settings::Rebalance(request) => rebalance::run(&request, &stop).await,
             Settings::Check { data } => check::run(&data),
             Settings::Certs { directory, hosts } => listeners::certs::run(&directory, &hosts),
             Settings::Completions { shell } => completions::run(shell),

@@ -47,6 +47,8 @@ pub(crate) enum Climate {
     FailingSyncs,
     /// Replicated nodes fail one after another, over a good network and good disks.
     Failovers,
+    /// All kinds, and partitions move in every seed.
+    Moves,
 }
 
 /// The generator, and the weather. Clones share it.
@@ -82,7 +84,7 @@ impl Chance {
     pub(crate) fn choose_weather(&self, climate: Climate) -> Weather {
         let any = self.choose_any();
         match climate {
-            Climate::Any => any,
+            Climate::Any | Climate::Moves => any,
             Climate::Failovers => {
                 Weather { delay_ms_max: any.delay_ms_max.min(3), disk_ms_max: any.disk_ms_max.min(2), ..Weather::default() }
             }

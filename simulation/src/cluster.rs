@@ -186,7 +186,7 @@ impl Cluster {
         Network::start(node, "start", async move {
             let begun = in_node(Some(node), async {
                 match place {
-                    Place::Catalog => cluster.begin_catalog(),
+                    Place::Catalog => cluster.begin_catalog(node),
                     Place::Worker(number) => Box::pin(cluster.begin_worker(number, node)).await,
                     Place::Coordinator(_) => cluster.begin_coordinator(place, node).await,
                     Place::Node(_) => nodes::begin(&cluster, place, node).await,
@@ -202,12 +202,14 @@ impl Cluster {
         starting.await.unwrap_or(Ok(()))
     }
 
-    fn begin_catalog(&self) -> Result<(), Report> {
+    fn begin_catalog(&self, node: SimulatedNode) -> Result<(), Report> {
         self.registry.set_catalog(None);
         let [entries, marks] = self.catalog_files.each_ref().map(CatalogFile::next_life);
         let (store, stored) = Store::open_backends(entries, marks)?;
         let service = CatalogService::over(Arc::new(store), stored, Arc::clone(&self.clock));
         common::tasks::spawn("watch_workers", Arc::clone(&service).watch_workers(CancellationToken::new()));
+        let directory = self.directory_of(Link { from: Place::Catalog, caller: node, to: Place::Catalog });
+        common::tasks::spawn("rebalance", catalog::rebalance::run(Arc::clone(&service), directory, CancellationToken::new()));
         self.registry.set_catalog(Some(service));
         Ok(())
     }

@@ -5,7 +5,7 @@
 //! ([`interposed`]), the [`network`] (as an implementation of `rpc`'s traits), the workers' [`disk`]s. [`chance`] decides how long each message and each sync takes, what gets lost, and
 //! who dies at which step; [`workload`] is what clients do, [`scenario`] one seed from beginning to end, [`history`] what must hold of what the clients
 //! saw, [`counters`] of what is read in the middle of a commit. [`plants`] are faults that show that the simulation finds faults.
-//! [`replicated`] runs the same clients against nodes that replicate by Raft.
+//! [`replicated`] runs the same clients against nodes that replicate by Raft. In both, [`moves`] moves, splits and merges partitions.
 //!
 //! It is a crate of its own, above all others, because it needs the insides of all kinds of nodes at once (`tests` sees only the finished binary),
 //! and because it is the one place that stands in for functions of the C library, which takes unsafe code.
@@ -27,6 +27,7 @@ mod driver;
 mod history;
 mod host_client;
 mod interposed;
+mod moves;
 mod network;
 mod nodes;
 mod plants;

@@ -41,4 +41,6 @@ pub(crate) enum Plant {
     VotesAfterRestart,
     /// The rates of the nodes' clocks differ by more than a lease allows.
     ClocksDiverge,
+    /// A partition is switched although its source was not sealed.
+    SealSkipped,
 }

@@ -23,6 +23,7 @@ use self::relations::Relations;
 use crate::chance::{Climate, Weather};
 use crate::cluster::{Cluster, Topology};
 use crate::history::History;
+use crate::moves;
 use crate::scenario::{self, CLIENTS_LIMIT, Passed};
 use crate::workload::{Client, Plan};
 
@@ -57,10 +58,11 @@ async fn seed(cluster: &Arc<Cluster>, climate: Climate) -> Result<Passed, String
     let (history, relations) = (Arc::<History>::default(), Arc::new(Relations::new(cluster)));
     let client = |number| Client { cluster: Arc::clone(cluster), history: Arc::clone(&history), number, plan };
     let mut clients: Vec<_> = (1..=plan.clients).map(|number| common::tasks::spawn("client", client(number).run())).collect();
-    let has_relations = climate != Climate::Failovers && chance.permille(300);
+    let has_relations = climate != Climate::Failovers && chance.permille(if climate == Climate::Moves { 700 } else { 300 });
     if has_relations {
         clients.extend(relations.start());
     }
+    let operator = moves::start(cluster, climate);
     let trouble = futures::future::join(nemesis::failures(cluster), nemesis::changes(cluster, climate));
     _ = tokio::time::timeout(TROUBLE + chance.millis(TROUBLE_MS_MORE), Box::pin(trouble)).await;
     chance.set_weather(Weather { delay_ms_max: 1, ..Weather::default() });
@@ -72,6 +74,7 @@ async fn seed(cluster: &Arc<Cluster>, climate: Climate) -> Result<Passed, String
         grow(cluster).await?;
     }
     eventually(async || copies::are_placed(cluster)).await?;
+    moves::end(cluster, operator).await?;
     eventually(async || scenario::no_lock_remains(cluster).await).await?;
     history.check(&eventually(async || scenario::final_state(cluster, plan.has_plans).await).await?)?;
     if has_relations {

@@ -10,6 +10,7 @@ use crate::chance::{Climate, Weather};
 use crate::cluster::{Cluster, WORKERS};
 use crate::counters;
 use crate::history::History;
+use crate::moves;
 use crate::network::Place;
 use crate::session::{Connection, Table};
 use crate::workload::{self, BALANCE, CODES, Client, KEYS, Plan};
@@ -48,6 +49,7 @@ pub(crate) async fn run(cluster: &Arc<Cluster>, climate: Climate) -> Result<Pass
     });
     let mut clients: Vec<_> = clients.collect();
     clients.extend(increments.map(|statements| common::tasks::spawn("counters", counters::increment(Arc::clone(cluster), statements))));
+    let operator = moves::start(cluster, climate);
     let mut working = Box::pin(futures::future::join_all(clients));
     let trouble = Duration::from_millis(1_000) + chance.millis(TROUBLE_MS_MAX);
     let mut ended = tokio::time::timeout(trouble, &mut working).await.ok();
@@ -63,6 +65,7 @@ pub(crate) async fn run(cluster: &Arc<Cluster>, climate: Climate) -> Result<Pass
         return Err(format!("a client failed: {error}"));
     }
     whole(cluster).await?;
+    moves::end(cluster, operator).await?;
     tokio::time::sleep(SETTLED).await;
     kept.abort();
     cluster.network.observer.check()?;

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId};
 use rpc::directory::WorkerDirectory;
 use rpc::error::RpcError;
+use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
@@ -218,6 +219,13 @@ impl WorkerApi for Client {
 
     async fn build_index(&self, catalog_version: CatalogVersion, index: Oid) -> Answer<Result<u64, WriteOutcome>> {
         self.call("build_index", move |worker| async move { worker.build_index(catalog_version, index).await }).await
+    }
+
+    async fn handover(&self, request: HandoverRequest) -> Answer<HandoverReply> {
+        if self.has(Plant::SealSkipped) && matches!(request, HandoverRequest::Seal { .. }) {
+            return Ok(HandoverReply::Done);
+        }
+        self.call("handover", |worker| async move { worker.handover(request).await }).await
     }
 
     async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>) -> Answer<Vec<PartitionSize>> {

@@ -40,6 +40,17 @@ fn a_commit_whose_client_goes_away_has_one_outcome() {
 }
 
 #[test]
+fn partitions_move_among_the_faults() {
+    passes("--seeds 1000 --seconds 8 --climate moves");
+    passes("--seeds 1000 --seconds 12 --climate moves --cluster replicated");
+}
+
+#[test]
+fn a_switch_without_a_seal_is_found() {
+    finds("seal-skipped", "moves");
+}
+
+#[test]
 fn a_seed_is_the_same_each_time() {
     passes("--seeds 10 --twice");
 }

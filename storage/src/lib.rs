@@ -85,4 +85,4 @@ pub use engine::{Engine, EngineOptions, EngineStats, RecoveredTransaction};
 pub use error::StorageError;
 pub use record::{Change, Frame, Record, TransactionState};
 pub use snapshot::{Export, Import};
-pub use view::{ColumnVisitor, Gap, Piece, Progress, ReadOutcome, ScanEnd, ScanRange, View, Visitor};
+pub use view::{ColumnVisitor, Gap, History, Piece, Progress, ReadOutcome, ScanEnd, ScanRange, View, Visitor};

@@ -21,8 +21,10 @@ use crate::version::{Content, KeyBuffer, VersionKey};
 mod changes;
 mod columns;
 mod scan;
+mod versions;
 
 pub use columns::{ColumnVisitor, Piece, Progress};
+pub use versions::History;
 
 /// What a point get finds.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -30,6 +30,7 @@ pub mod check;
 mod dependencies;
 pub mod faults;
 mod graph;
+pub mod moves;
 pub mod run;
 pub mod wide;
 

@@ -130,7 +130,7 @@ pub struct Cluster {
 impl Cluster {
     /// Starts a cluster with that many workers and one coordinator, all on free ports.
     pub fn start(directory: &Path, workers: usize) -> Result<Self, String> {
-        let (catalog, catalog_address) = start_catalog(directory, ANY_PORT)?;
+        let (catalog, catalog_address) = start_catalog(directory, ANY_PORT, &[])?;
         let started =
             (1..=workers).map(|n| start_worker(directory, &format!("worker-{n}"), &catalog_address, &[])).collect::<Result<_, _>>()?;
         let mut cluster = Self { directory: directory.to_path_buf(), catalog, catalog_address, workers: started, coordinators: Vec::new() };
@@ -167,8 +167,13 @@ impl Cluster {
 
     /// Starts the catalog again, where it was.
     pub fn restart_catalog(&mut self) -> Result<(), String> {
+        self.restart_catalog_with(&[])
+    }
+
+    /// The same, with something more in its environment.
+    pub fn restart_catalog_with(&mut self, environment: &[(&str, &str)]) -> Result<(), String> {
         self.catalog.kill();
-        (self.catalog, _) = start_catalog(&self.directory, &self.catalog_address)?;
+        (self.catalog, _) = start_catalog(&self.directory, &self.catalog_address, environment)?;
         Ok(())
     }
 
@@ -202,9 +207,9 @@ impl Cluster {
     }
 }
 
-fn start_catalog(directory: &Path, rpc: &str) -> Result<(Process, String), String> {
+fn start_catalog(directory: &Path, rpc: &str, environment: &[(&str, &str)]) -> Result<(Process, String), String> {
     let data = directory.join("catalog");
-    start(&["catalog", "--data", data.to_str().unwrap(), "--rpc", rpc, "--replicas", "1"], &[], &directory.join("catalog.log"))
+    start(&["catalog", "--data", data.to_str().unwrap(), "--rpc", rpc, "--replicas", "1"], environment, &directory.join("catalog.log"))
 }
 
 fn start_worker(directory: &Path, name: &str, join: &str, environment: &[(&str, &str)]) -> Result<Worker, String> {

@@ -15,6 +15,9 @@ use storage::Engine;
 
 use crate::commit::Pipeline;
 use crate::error::{Result, WorkerError};
+use crate::handover::activity::Activity;
+use crate::handover::copies::Copies;
+use crate::handover::fence::Fence;
 use crate::index::feed_progress::Feeds;
 use crate::index::watermarks::Marks;
 use crate::locks::LockTable;
@@ -49,6 +52,9 @@ pub(crate) struct Core {
     pub(crate) feeds: Feeds,
     /// How far the indexes are that others feed here.
     pub(crate) marks: Marks,
+    pub(crate) fence: Fence,
+    pub(crate) copies: Copies,
+    pub(crate) activity: Activity,
 }
 
 impl std::fmt::Debug for Core {
@@ -67,8 +73,18 @@ impl Core {
     /// Lets a reader into a partition.
     pub(crate) async fn admit_reads(&self, context: &ReadContext, relation: RelationId, partition: PartitionRef) -> Result<()> {
         self.enter_to_read(relation, context).await?;
+        self.pass_gates(|gate| gate.is_complete && gate.seal.partitions.contains(&partition.id)).await?;
         let state = self.state(context.catalog_version).await?;
-        self.check(&state, relation, partition)
+        self.check_read(&state, relation, partition, context)
+    }
+
+    /// Whether the partition is this worker's, or was so at the reader's snapshot.
+    fn check_read(&self, state: &CatalogState, relation: RelationId, partition: PartitionRef, context: &ReadContext) -> Result<()> {
+        let written = context.own.map_or(Timestamp::MIN, |own| own.up_to);
+        self.check(state, relation, partition).or_else(|stale| match context.at {
+            ReadAt::Snapshot(at) if state.serves_former(self.id, partition, at, written) => Ok(()),
+            ReadAt::Snapshot(_) | ReadAt::Newest => Err(stale),
+        })
     }
 
     /// Refuses a reader whose transaction has lost here what it held. Asked behind each read: an abort is announced before it takes any write away.
@@ -99,8 +115,11 @@ impl Core {
         if at < self.engine.oldest_snapshot() { Err(WorkerError::SnapshotTooOld) } else { Ok(()) }
     }
 
-    /// Refuses what was read of a dropped relation whose rows may have been removed. They vanish from existing views too, so this is asked after each read.
+    /// Refuses what was read of a dropped relation or a former partition whose rows may have been removed. They vanish from existing views too, so this is asked after each read.
     pub(crate) fn refuse_removed(&self, relation: RelationId, at: Timestamp) -> Result<()> {
+        if at < self.fence.cleaned() {
+            return Err(WorkerError::SnapshotTooOld);
+        }
         let state = self.cache.current();
         if map_of(&state, relation).is_some() {
             return Ok(());
@@ -120,19 +139,23 @@ impl Core {
 
     /// Whether the partition is this worker's in that epoch.
     pub(crate) fn check(&self, state: &CatalogState, relation: RelationId, partition: PartitionRef) -> Result<()> {
-        let map = map_of(state, relation).ok_or(WorkerError::StaleMap)?;
-        let owned = map
-            .partitions
-            .iter()
-            .any(|p| p.id == partition.id && p.epoch == partition.epoch && p.shard == partition.shard && p.group == self.id);
+        let of_table = || state.partition(state.table_of_storage(relation)?.storage, partition.id);
+        let found = state.partition(relation, partition.id).or_else(of_table);
+        let owned = found.is_some_and(|p| p.epoch == partition.epoch && p.shard == partition.shard && p.group == self.id);
         if owned { Ok(()) } else { Err(WorkerError::StaleMap) }
     }
 
     /// The same for a scan, which may go on with an older plan as long as it sees what was there when the plan was current.
-    pub(crate) fn check_scanned(&self, state: &CatalogState, relation: RelationId, partition: PartitionRef, at: ReadAt) -> Result<()> {
-        match at {
+    pub(crate) fn check_scanned(
+        &self,
+        state: &CatalogState,
+        relation: RelationId,
+        partition: PartitionRef,
+        context: &ReadContext,
+    ) -> Result<()> {
+        match context.at {
             ReadAt::Snapshot(at) if state.was_current(relation, partition.id, partition.epoch, at) => Ok(()),
-            ReadAt::Snapshot(_) | ReadAt::Newest => self.check(state, relation, partition),
+            ReadAt::Snapshot(_) | ReadAt::Newest => self.check_read(state, relation, partition, context),
         }
     }
 

@@ -189,7 +189,7 @@ impl Registered {
 
     fn heartbeat(&self) -> Heartbeat {
         let (keepers, identity) = &*self.stored.lock();
-        Heartbeat { worker: self.id, run: self.run, log_end: keepers.log_end(identity) }
+        Heartbeat { worker: self.id, run: self.run, log_end: keepers.log_end(identity), protocol: rpc::grpc::PROTOCOL }
     }
 
     /// Tells the catalog that this worker is there and how far its log has come, until `stop`.

@@ -9,9 +9,12 @@
 //! | --- | --- | --- |
 //! | owner of the rows | [`feed_progress`] | [`feed_source`] runs the feed, [`feed_log`] reads the log, [`feed_send`] sends, [`feed_lag`] reports the lag |
 //! | owner of the entries | [`watermarks`] | [`feed_target`] applies the changes and answers freshness checks |
+//!
+//! [`feed_handover`] keeps both sides right when rows or entries move to another group.
 
 pub(crate) mod build;
 pub(crate) mod entries;
+pub(crate) mod feed_handover;
 pub(crate) mod feed_lag;
 pub(crate) mod feed_log;
 pub(crate) mod feed_progress;

@@ -12,6 +12,7 @@
 //! | `locks` | row, table and advisory locks; deadlock detection |
 //! | `commit` | the commit pipeline: timestamps, group commit, and what happens when the log fails |
 //! | `index` | index entries, builds of local indexes, and the feeds of asynchronous indexes |
+//! | `handover` | moves, splits and merges of partitions: copying, seals, and load |
 //! | `sizes` | estimated rows and bytes of each partition |
 //! | `background` | periodic tasks |
 //! | `identity` | which worker of which cluster a data directory is; registration at the catalog |
@@ -25,6 +26,7 @@ mod background;
 mod commit;
 mod core;
 mod error;
+mod handover;
 pub mod identity;
 mod index;
 mod locks;

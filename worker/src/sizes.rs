@@ -15,9 +15,6 @@ use common::ids::{PartitionId, RelationId};
 use parking_lot::Mutex;
 use rpc::worker_api::PartitionSize;
 
-/// Uncertain writes that are never a reason to count again.
-const UNCERTAIN_MIN: u64 = 1_000;
-
 /// What writes change.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct SizeChange {
@@ -72,9 +69,7 @@ impl Sizes {
 
     /// Forgets partitions that are gone.
     pub(crate) fn forget_dropped(&self, state: &CatalogState) {
-        let is_there =
-            |id: PartitionId, relation| state.partition_map(relation).is_some_and(|map| map.partitions.iter().any(|p| p.id == id));
-        self.known.lock().retain(|partition, known| is_there(*partition, known.relation));
+        self.known.lock().retain(|partition, known| state.partition(known.relation, *partition).is_some());
     }
 
     /// Whether the partition must be counted; marks that it is being.
@@ -82,7 +77,7 @@ impl Sizes {
         let mut known = self.known.lock();
         let known = known.entry(partition).or_default();
         known.relation = relation;
-        let is_due = !known.complete || (known.uncertain > UNCERTAIN_MIN.max(known.size.rows / 10) && now >= known.next);
+        let is_due = !known.complete || (known.uncertain > known.size.rows / 10 && now >= known.next);
         let claimed = is_due && !known.counting;
         known.counting |= claimed;
         claimed

@@ -13,6 +13,7 @@ use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timesta
 use query::scan::ScanSource;
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::WorkerDirectory;
+use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
@@ -27,6 +28,7 @@ use crate::commit::Pipeline;
 use crate::commit::replicated::ReplicatedLog;
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
+use crate::handover::fence::{Fence, Stored};
 use crate::identity::{Description, Keepers, Registered};
 use crate::index::feed_progress::Feeds;
 use crate::index::watermarks::Marks;
@@ -97,6 +99,9 @@ impl Worker {
             id,
             shards: engine.shards(),
             feeds: Feeds::new(engine.segment_bytes()),
+            fence: Fence::new(Stored::load(&engine)?),
+            copies: Default::default(),
+            activity: Default::default(),
             engine,
             catalog,
             cache,
@@ -119,6 +124,14 @@ impl Worker {
     /// The group that it serves.
     pub fn group(&self) -> GroupId {
         self.core.id
+    }
+
+    /// Whether a worker that [follows](Self::follow) can answer a read at a closed timestamp that was planned on that version: no partition may have
+    /// come or gone since either.
+    pub fn can_follow(&self, at: Timestamp, version: CatalogVersion) -> bool {
+        let is_settled = |state: &_| Stored::load(&self.core.engine).is_ok_and(|fence| fence.is_settled_in(state));
+        let state = self.core.cache.current();
+        state.version() >= version && at >= state.last_switch().1 && is_settled(&state)
     }
 
     /// Whether a transaction holds anything here.
@@ -276,6 +289,10 @@ impl WorkerApi for Worker {
 
     async fn build_index(&self, catalog_version: CatalogVersion, index: Oid) -> Answer<Result<u64, WriteOutcome>> {
         Ok(self.core.build_index(catalog_version, index).await?)
+    }
+
+    async fn handover(&self, request: HandoverRequest) -> Answer<HandoverReply> {
+        Ok(Box::pin(self.core.handover(request)).await?)
     }
 
     async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>) -> Answer<Vec<PartitionSize>> {

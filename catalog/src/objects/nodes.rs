@@ -26,13 +26,16 @@ pub struct Worker {
     /// It is gone for good, or leaves as soon as its replicas are rebuilt elsewhere.
     #[serde(default)]
     pub is_removed: bool,
+    /// The version of the rpc protocol that it has reported last; 0 before version 4.
+    #[serde(default)]
+    pub protocol: u32,
 }
 
 impl Worker {
     /// One that is up, stores partitions, and has no other role.
     pub fn new(id: WorkerId, address: String, shards: u32) -> Self {
         let (zone, sql_address) = Default::default();
-        Self { id, address, state: WorkerState::Up, shards, zone, sql_address, runs_catalog: false, is_removed: false }
+        Self { id, address, state: WorkerState::Up, shards, zone, sql_address, runs_catalog: false, is_removed: false, protocol: 0 }
     }
 
     /// Whether it may hold replicas of that group.
@@ -68,6 +71,11 @@ impl Group {
         Self { id, shards, is_replicated: false, wanted, epoch: 0, retiring: Vec::new(), members, last_replica: ReplicaId::FIRST }
     }
 
+    /// The worker that leads it while all is well.
+    pub fn home(&self) -> Option<WorkerId> {
+        self.wanted.first().map(|replica| replica.worker)
+    }
+
     /// All replicas that their workers must keep.
     pub fn replicas(&self) -> impl Iterator<Item = &Replica> {
         self.wanted.iter().chain(&self.retiring)
@@ -88,6 +96,11 @@ pub struct ClusterSettings {
     pub preferred_zone: String,
     /// A worker that is silent for this long is removed; 0 for never.
     pub dead_after_ms: u64,
+    #[serde(default)]
+    pub rebalance: RebalanceMode,
+    /// Kilobytes a second that all handovers together may copy; 0 for no limit.
+    #[serde(default = "default_rebalance_rate")]
+    pub rebalance_rate_kb: u64,
     /// Counts the changes. A proposal has the revision that it started from, so that it cannot undo a change that it has not seen.
     #[serde(default)]
     pub revision: u64,
@@ -103,8 +116,31 @@ impl ClusterSettings {
 /// Those of a cluster from before replication.
 impl Default for ClusterSettings {
     fn default() -> Self {
-        Self { replicas: 1, preferred_zone: String::new(), dead_after_ms: 300_000, revision: 0 }
+        Self {
+            replicas: 1,
+            preferred_zone: String::new(),
+            dead_after_ms: 300_000,
+            rebalance: RebalanceMode::default(),
+            rebalance_rate_kb: default_rebalance_rate(),
+            revision: 0,
+        }
     }
+}
+
+fn default_rebalance_rate() -> u64 {
+    32 << 10
+}
+
+/// What the cluster does when it is uneven.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum RebalanceMode {
+    /// It proposes a plan.
+    #[default]
+    Approve,
+    /// It runs one.
+    Auto,
+    /// Nothing.
+    Manual,
 }
 
 /// A coordinator that is alive.

@@ -1,9 +1,12 @@
 //! How a table or global index is partitioned by key, and which group has each partition.
 
 use bytes::Bytes;
-use common::ids::{Epoch, GroupId, PartitionId, RelationId, ShardId, Timestamp};
+use common::ids::{CatalogVersion, Epoch, GroupId, PartitionId, RelationId, ShardId, Timestamp};
 use partition::key::KeySchema;
 use serde::{Deserialize, Serialize};
+
+/// The epoch of a new relation's partitions.
+pub const FIRST_EPOCH: Epoch = Epoch(1);
 
 /// How a relation is cut.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -38,18 +41,60 @@ pub struct Partitioning {
     pub key: KeySchema,
 }
 
+impl Partitioning {
+    /// Whether a table was made without any wish about its partitions.
+    pub fn is_unasked(&self) -> bool {
+        self.policy == PartitionPolicy::Dynamic && self.key.hash_buckets == 1
+    }
+}
+
 /// One partition: the half-open range from its own lower bound to the next one's.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Partition {
     pub id: PartitionId,
     /// Encoded key; empty for the first partition.
     pub lower: Bytes,
+    /// Rises with each change of the relation that plans depend on, in all its partitions together.
     pub epoch: Epoch,
     #[serde(rename = "worker")]
     pub group: GroupId,
     /// The group's shard that holds it.
     #[serde(rename = "group")]
     pub shard: ShardId,
+    /// Of one that a move, split or merge has made.
+    #[serde(default)]
+    pub arrival: Option<Arrival>,
+    /// Whether the relation's policy has chosen its lower bound, and so may merge it away.
+    #[serde(default)]
+    pub is_cut_by_policy: bool,
+}
+
+impl Partition {
+    /// One that nobody has owned before.
+    pub fn new(id: PartitionId, lower: Bytes, group: GroupId, shard: ShardId) -> Self {
+        Self { id, lower, epoch: FIRST_EPOCH, group, shard, arrival: None, is_cut_by_policy: false }
+    }
+
+    /// The id by which users know it. It survives a move, and stays with the left part in a split or merge.
+    pub fn number(&self) -> PartitionId {
+        self.arrival.map_or(self.id, |arrival| arrival.number)
+    }
+
+    /// How many handovers have led to it.
+    pub fn handovers(&self) -> u64 {
+        self.arrival.map_or(0, |arrival| arrival.handovers)
+    }
+}
+
+/// How a partition came to be. Each handover makes partitions with new ids, so an id stands for one range in one shard for ever.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Arrival {
+    /// See [`Partition::number`].
+    pub number: PartitionId,
+    pub handovers: u64,
+    /// The version that put it into its map, and when that was made.
+    pub version: CatalogVersion,
+    pub at: Timestamp,
 }
 
 /// The partition map of one relation (a table, or a global index), in key order. A local index has none: it lives in its table's.
@@ -60,4 +105,16 @@ pub struct PartitionMap {
     /// When the epochs rose last: snapshots below may go on with plans of the epoch before.
     #[serde(default)]
     pub raised_at: Timestamp,
+}
+
+impl PartitionMap {
+    /// Whether a partition has moved, split or merged after that version.
+    pub fn has_moved_since(&self, version: CatalogVersion) -> bool {
+        self.partitions.iter().filter_map(|partition| partition.arrival).any(|arrival| arrival.version > version)
+    }
+
+    /// The place of the partition that users know by this number.
+    pub fn position(&self, number: PartitionId) -> Option<usize> {
+        self.partitions.iter().position(|partition| partition.number() == number)
+    }
 }

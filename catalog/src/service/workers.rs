@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use common::ids::{GroupId, WorkerId};
 use rpc::catalog_api::{CatalogRole, Heartbeat, RegisterRequest, Registration};
+use rpc::handover_api::FIRST_PROTOCOL;
 use rpc::identity::{CatalogPosition, RunId};
 
 use crate::error::{CatalogError, Mismatch};
@@ -95,6 +96,8 @@ fn registration(state: &CatalogState, id: WorkerId, request: RegisterRequest) ->
         sql_address: request.sql_address,
         runs_catalog: request.catalog_role != CatalogRole::None,
         is_removed: known.is_some_and(|known| known.is_removed),
+        // Its first heartbeat tells. Until then a new worker does not stop the plans.
+        protocol: known.map_or(FIRST_PROTOCOL, |known| known.protocol),
         ..Worker::new(id, request.address, request.shards)
     };
     changes.extend(known.is_none_or(|known| **known != worker).then_some(Change::PutWorker(worker)));
@@ -122,7 +125,7 @@ impl CatalogService {
         Ok(Registration { id, cluster, run: record.run, position: CatalogPosition { run: self.store.run(), version } })
     }
 
-    pub(super) fn heard_of(&self, Heartbeat { worker: id, run, log_end }: Heartbeat) -> Result<(), CatalogError> {
+    pub(super) fn heard_of(&self, Heartbeat { worker: id, run, log_end, protocol }: Heartbeat) -> Result<(), CatalogError> {
         require_member(&self.state(), id)?;
         let is_first = {
             let nodes = &mut *self.nodes.lock();
@@ -142,12 +145,12 @@ impl CatalogService {
             self.save_nodes()?;
         }
         self.mark_silent_workers()?;
-        let down =
-            |state: &CatalogState| state.worker(id).filter(|worker| worker.state != WorkerState::Up).map(|worker| Worker::clone(worker));
-        if down(&self.state()).is_some() {
-            self.change(|state| {
-                Ok(Vec::from_iter(down(state).map(|worker| Change::PutWorker(Worker { state: WorkerState::Up, ..worker }))))
-            })?;
+        let news = |state: &CatalogState| {
+            let known = state.worker(id).filter(|worker| worker.state != WorkerState::Up || worker.protocol != protocol)?;
+            Some(Change::PutWorker(Worker { state: WorkerState::Up, protocol, ..Worker::clone(known) }))
+        };
+        if news(&self.state()).is_some() {
+            self.change(|state| Ok(Vec::from_iter(news(state))))?;
         }
         Ok(())
     }
@@ -253,7 +256,7 @@ mod tests {
     fn only_the_directory_that_was_there_last_is_accepted() {
         let directory = tempfile::tempdir().unwrap();
         let first = open(&directory).register_worker(new_worker(1)).unwrap();
-        let beat = Heartbeat { worker: first.id, run: first.run, log_end: LogPosition(50) };
+        let beat = Heartbeat { worker: first.id, run: first.run, log_end: LogPosition(50), protocol: 0 };
         let service = open(&directory);
         service.heard_of(beat).unwrap();
         service.shut_down();

@@ -10,7 +10,7 @@ use crate::objects::{Comment, Index, PartitionMap, Schema, Sequence, Table, View
 use crate::state::changes::Change;
 use crate::state::contents::Contents;
 use crate::state::terms::Term;
-use crate::state::{CatalogState, comment_key, databases, pending, roles, row_types, statistics};
+use crate::state::{CatalogState, comment_key, databases, pending, rebalancing, roles, row_types, statistics};
 
 /// Dropped key spaces that are remembered for workers that were away.
 const DROPPED_MAX: usize = 100_000;
@@ -86,6 +86,7 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         Change::PutOperator(_) | Change::DropOperator(_) | Change::PutCast(_) | Change::DropCast(_) => apply_to_operators(next, change)?,
         Change::PutStatistics(_) | Change::DropStatistics(_) => statistics::apply(next, change)?,
         Change::OfRoles(change) => roles::apply(next, change)?,
+        Change::OfPlans(change) => rebalancing::apply(next, change)?,
         Change::PutDatabase(database) => databases::put(next, database)?,
         Change::DropDatabase(oid) => databases::drop(next, *oid)?,
         Change::PutCoordinator(coordinator) => {

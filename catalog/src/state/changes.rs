@@ -15,6 +15,7 @@ use crate::objects::routines::Routine;
 use crate::objects::statistics::Statistics;
 use crate::objects::{ClusterSettings, Comment, Coordinator, Group, Index, PartitionMap, Schema, Sequence, Table, View, Worker};
 use crate::state::pending::Step;
+use crate::state::rebalancing::PlanChange;
 
 /// One change.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -88,11 +89,16 @@ pub enum Change {
     DropDatabase(Oid),
     /// What a transaction that changes the schema does with the catalog ([`crate::state::pending`]).
     OfTransaction(TransactionId, Step),
+    /// Of plans and their handovers.
+    OfPlans(Box<PlanChange>),
 }
 
 impl Change {
     /// Whether plans depend on it; the coming and going of workers does not stop a schema change.
     pub(crate) fn is_schema_change(&self) -> bool {
+        if let Self::OfPlans(change) = self {
+            return matches!(**change, PlanChange::Switch(_));
+        }
         !matches!(
             self,
             Self::PutWorker(_)

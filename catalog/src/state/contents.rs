@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use common::collations::CollationDefinition;
-use common::ids::{CatalogVersion, GroupId, Oid, RelationId, Timestamp, TransactionId, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
 use common::user_types::UserType;
 use imbl::OrdMap;
 
 use crate::objects::databases::Database;
 use crate::objects::operators::{Cast, Operator};
 use crate::objects::policies::Policy;
+use crate::objects::rebalancing::{Former, Handover, Plan, PlanId, Steps};
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
 use crate::objects::statistics::Statistics;
@@ -54,6 +55,10 @@ pub(crate) struct Contents {
     pub(crate) groups: Collection<GroupId, Group>,
     /// One object, or none in a cluster that has the defaults.
     pub(crate) settings: Collection<String, ClusterSettings>,
+    pub(crate) plans: Collection<PlanId, Plan>,
+    pub(crate) steps: Collection<PlanId, Steps>,
+    pub(crate) handovers: Collection<PlanId, Handover>,
+    pub(crate) formers: Collection<PartitionId, Former>,
     /// Those that are alive, by name. Not stored: they come back by themselves.
     pub(crate) coordinators: Collection<String, Coordinator>,
     /// The open transactions that have changed the schema.

@@ -1,10 +1,10 @@
 //! What a catalog state computes from its contents. The next state updates it from the difference of the contents.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use common::collations::{Collation, CollationDefinition};
-use common::ids::{FIRST_USER_OID, GroupId, Oid, RelationId};
+use common::ids::{CatalogVersion, FIRST_USER_OID, GroupId, Oid, PartitionId, RelationId, Timestamp};
 use common::user_types::UserTypes;
 use imbl::OrdMap;
 use partition::bounds::Bounds;
@@ -18,8 +18,12 @@ use crate::state::terms::Term;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Derived {
     pub(crate) bounds: OrdMap<RelationId, Arc<Bounds>>,
+    /// Where each partition stands in its map.
+    pub(crate) places: OrdMap<RelationId, Arc<HashMap<PartitionId, usize>>>,
     /// How many partitions each group has.
     pub(crate) loads: OrdMap<GroupId, usize>,
+    /// The newest arrival of a partition.
+    pub(crate) last_switch: (CatalogVersion, Timestamp),
     pub(crate) user_types: Arc<UserTypes>,
     /// Identifies these contents within the process.
     pub(crate) stamp: u64,
@@ -34,6 +38,12 @@ impl Derived {
         for Difference { key, old, new } in new.maps.differences(&old.maps) {
             old.iter().flat_map(|map| &map.partitions).for_each(|partition| *next.loads.entry(partition.group).or_default() -= 1);
             new.iter().flat_map(|map| &map.partitions).for_each(|partition| *next.loads.entry(partition.group).or_default() += 1);
+            let arrivals = new.iter().flat_map(|map| &map.partitions).filter_map(|partition| partition.arrival);
+            next.last_switch = arrivals.map(|arrival| (arrival.version, arrival.at)).fold(next.last_switch, Ord::max);
+            match new {
+                Some(map) => next.places.insert(*key, Arc::new(map.partitions.iter().map(|p| p.id).zip(0..).collect())),
+                None => next.places.remove(key),
+            };
             match new {
                 Some(map) => next.bounds.insert(*key, Arc::new(Bounds::new(map.partitions.iter().map(|p| p.lower.clone()).collect()))),
                 None => next.bounds.remove(key),

@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::objects::databases::Database;
 use crate::objects::operators::{Cast, Operator};
 use crate::objects::policies::Policy;
+use crate::objects::rebalancing::{Former, Handover, Plan, Steps};
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
 use crate::objects::statistics::Statistics;
@@ -261,6 +262,15 @@ impl Indexed for PendingTable {
     }
 }
 
+impl Indexed for Former {
+    fn terms(&self) -> Vec<Term> {
+        vec![Term::storage(self.relation)]
+    }
+}
+
+impl Indexed for Plan {}
+impl Indexed for Steps {}
+impl Indexed for Handover {}
 impl Indexed for PartitionMap {}
 impl Indexed for Worker {}
 impl Indexed for Group {}

@@ -5,12 +5,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use common::ids::{GroupId, Timestamp, TransactionId};
+use common::ids::{GroupId, TransactionId};
 use futures::StreamExt;
 use parking_lot::Mutex;
 use rpc::calls::{WorkerCall, WorkerReply};
 use rpc::error::RpcError;
-use rpc::worker_api::{Answer, BatchStream, CommitResponse, FragmentRequest, PrepareResponse, WorkerApi};
+use rpc::worker_api::{Answer, BatchStream, CommitResponse, FragmentRequest, PrepareResponse, ReadContext, WorkerApi};
 use storage::{Engine, Frame};
 use tokio::sync::watch;
 use worker::{ReplicatedLog, Worker, WorkerError};
@@ -92,7 +92,7 @@ pub(super) struct Follower(Mutex<Option<(Weak<Engine>, Arc<Worker>)>>);
 impl GroupSlot {
     /// See [`rpc::host_api::HostApi::call`].
     pub(crate) async fn call(&self, call: WorkerCall) -> Answer<WorkerReply> {
-        if let Some(follower) = self.follower(call.follower_snapshot())? {
+        if let Some(follower) = self.follower(call.read_context())? {
             return call.run(follower.as_ref()).await;
         }
         let (group, tenure) = (self.key.group, self.seat.current()?);
@@ -113,7 +113,7 @@ impl GroupSlot {
 
     /// See [`rpc::host_api::HostApi::fragment`].
     pub(crate) async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream> {
-        if let Some(follower) = self.follower(request.context.follower_snapshot())? {
+        if let Some(follower) = self.follower(Some(&request.context))? {
             return follower.fragment(request).await;
         }
         let (group, tenure) = (self.key.group, self.seat.current()?);
@@ -129,8 +129,9 @@ impl GroupSlot {
     }
 
     /// The worker for a read that any replica may answer, if this one has that snapshot.
-    fn follower(&self, snapshot: Option<Timestamp>) -> Answer<Option<Arc<Worker>>> {
-        let Some((at, replica)) = snapshot.zip(self.replica.get()) else { return Ok(None) };
+    fn follower(&self, context: Option<&ReadContext>) -> Answer<Option<Arc<Worker>>> {
+        let snapshot = context.and_then(|context| Some((context.follower_snapshot()?, context.catalog_version)));
+        let Some(((at, version), replica)) = snapshot.zip(self.replica.get()) else { return Ok(None) };
         let has_snapshot = replica.closed().is_some_and(|closed| (closed.oldest..=closed.newest).contains(&at));
         let Some(engine) = replica.engine().filter(|_| has_snapshot) else { return Ok(None) };
         let mut follower = self.follower.0.lock();
@@ -138,7 +139,7 @@ impl GroupSlot {
             let (group, known) = (self.key.group, Arc::downgrade(&engine));
             *follower = Some((known, Worker::follow(group, engine, Arc::new(ReadOnly(group)), self.context.environment.clone())?));
         }
-        Ok(follower.as_ref().map(|(_, worker)| Arc::clone(worker)))
+        Ok(follower.as_ref().map(|(_, worker)| Arc::clone(worker)).filter(|worker| worker.can_follow(at, version)))
     }
 }
 

@@ -8,6 +8,7 @@
 //! | `foreign_key` | resolving FOREIGN KEY constraints |
 //! | `storage_parameters`, `split_points` | partitioning as given in `WITH (…)`; the bounds of the initial partitions |
 //! | `partition_key` | the key of a declaratively partitioned table |
+//! | `partition_policy` | who decides the number of partitions |
 //! | `ignored_options` | PostgreSQL's storage and planner options, which are checked and have no effect |
 
 pub(crate) mod draft;
@@ -16,6 +17,7 @@ pub(crate) mod ignored_options;
 pub(crate) mod like;
 pub(crate) mod of_type;
 pub(crate) mod partition_key;
-mod split_points;
+pub(crate) mod partition_policy;
+pub(crate) mod split_points;
 pub(crate) mod storage_parameters;
 pub(crate) mod table_builder;

@@ -14,17 +14,18 @@ use schema::names::folded;
 use sqlparser::ast::Statement;
 use syntax::parse::ParsedStatement;
 use syntax::rewrite::domain::domain_name;
+use syntax::statement::alter_table::TableAction;
 use syntax::statement::object::ObjectStatement;
 use syntax::statement::role::RoleStatement;
 
 use crate::change::name_locks;
-use crate::change::transaction::end_alone;
+use crate::change::transaction::{end_alone, refuse_in_block};
 use crate::database::schemas::{create_schema_with, rename_schema};
 use crate::dispatch::drop_owned::drop_objects;
 use crate::index::create_index;
 use crate::permissions::statement_checks;
 use crate::role::roles;
-use crate::table::{create_table, statistics, truncate};
+use crate::table::{create_table, cut, statistics, truncate};
 use crate::user_type::{collations, composites, domains, type_statements};
 use crate::view::{materialized, views};
 use crate::{comment, sequence, trigger};
@@ -104,6 +105,21 @@ pub async fn execute_object(
 ) -> Result<StatementResult, Report> {
     if let ObjectStatement::SetConstraints { names, deferred } = statement {
         return set_constraints::set_constraints(session, names, *deferred).await;
+    }
+    if let ObjectStatement::AlterTable(alter) = statement
+        && let [action @ TableAction::Cut { splits, bounds }] = alter.actions.as_slice()
+    {
+        let tag = format!("ALTER {}", alter.kind.keyword());
+        // A block that was opened for this statement alone holds nothing that the plan could wait for.
+        if session.calls.is_running()
+            || session.transaction.is_explicit()
+            || session.transaction.has_work()
+            || session.schema_changes.is_some()
+        {
+            refuse_in_block(session, &format!("{tag} ... {}", action.words()))?;
+        }
+        statement_checks::of_object(session, statement)?;
+        return cut::execute(session, alter, *splits, bounds).await.map(|()| StatementResult::Command(tag));
     }
     let is_alone = session.open_block(true);
     let done = execute_object_open(session, statement).await.map_err(|error| error_positions::located(error, parsed));

@@ -7,6 +7,7 @@
 //! | `alter_column`, `identity` | actions on columns |
 //! | `add_key`, `using_index`, `alter_foreign_key` | actions on keys |
 //! | `rewrite` | copying all rows into a new definition, for the actions that need it |
+//! | `cut`, `repartition` | SPLIT AT and MERGE AT; PARTITION BY and the parameters of partitioning |
 //! | `inherits`, `partitions`, `typed_tables` | INHERITS; PARTITION OF, ATTACH and DETACH; OF and NOT OF |
 //! | `truncate`, `temporary` | TRUNCATE; ON COMMIT and DISCARD TEMP |
 //! | `statistics` | CREATE, ALTER and DROP STATISTICS |
@@ -18,9 +19,11 @@ mod alter_foreign_key;
 pub(crate) mod alter_table;
 mod create_as_execute;
 pub(crate) mod create_table;
+pub(crate) mod cut;
 mod identity;
 mod inherits;
 mod partitions;
+pub(crate) mod repartition;
 pub(crate) mod rewrite;
 pub(crate) mod statistics;
 pub(crate) mod temporary;

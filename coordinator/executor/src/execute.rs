@@ -19,7 +19,7 @@ use crate::redaction::redact;
 use crate::result::{Rows, StatementResult};
 use crate::session::SessionState;
 use crate::session::definer::prepare_again;
-use crate::stale_map::{STALE_ATTEMPTS, STALE_PAUSE, is_stale};
+use crate::stale_map::{self, STALE_ATTEMPTS, is_stale};
 use crate::write::{insert, instead_of, modifying_ctes, update_delete};
 use crate::{cursors, explain, transaction_control, triggers};
 
@@ -54,7 +54,7 @@ pub async fn execute(
         };
         match done {
             Err(error) if is_stale(&error) => {
-                tokio::time::sleep(STALE_PAUSE).await;
+                stale_map::pause(&session.coordinator, current.view.state().version()).await;
                 // One worker may have carried out its part where another refused.
                 session.transaction.undo(&before).await?;
                 current = prepare_again(session, &current)?;
@@ -94,7 +94,7 @@ pub(crate) async fn execute_checked(
         session.statement.found_keys.clear();
         match execute_with_consequences(session, &current, &parameters).await {
             Err(error) if is_stale(&error) && attempt < STALE_ATTEMPTS => {
-                tokio::time::sleep(STALE_PAUSE).await;
+                stale_map::pause(&session.coordinator, current.view.state().version()).await;
                 session.transaction.undo(&before).await?;
                 session.transaction.forget_deferred(&deferred);
                 current = prepare_again(session, &current)?;

@@ -49,6 +49,8 @@ pub(crate) struct SystemContext {
     pub(super) numbers: Arc<TransactionNumbers>,
     /// Whether the open transaction has written rows.
     pub(super) has_written: bool,
+    /// Whether it holds anything in a group.
+    pub(super) has_locked: bool,
     /// What `pg_export_snapshot` exports.
     pub(super) exporter: Option<Exporter>,
     /// The session as others see it; none in a test.
@@ -81,6 +83,7 @@ impl SystemContext {
             sequences: Arc::clone(&session.sequences),
             numbers: Arc::clone(&session.numbers),
             has_written: !session.transaction.voters().is_empty(),
+            has_locked: session.transaction.has_work(),
             exporter: session.transaction.exporter(),
             connected: Some(Arc::clone(&session.connected)),
             cursors: Arc::clone(&session.cursors),
@@ -114,6 +117,7 @@ impl SystemContext {
             sequences,
             numbers: Arc::default(),
             has_written: false,
+            has_locked: false,
             exporter: None,
             connected: None,
             cursors: Arc::default(),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use catalog::objects::rebalancing::PlanState;
 use catalog::objects::{Group, Worker, WorkerState};
 use catalog::state::CatalogState;
 use common::ids::{GroupId, WorkerId};
@@ -40,6 +41,7 @@ pub(crate) enum Kind {
     Disk,
     TooFewNodes,
     NoAddress,
+    Uneven,
 }
 
 impl Kind {
@@ -60,6 +62,7 @@ impl Kind {
             Self::Disk => ("disk", "Free space on the node's disk, or replace the node."),
             Self::TooFewNodes => ("too_few_nodes", "Add nodes, or lower partita.replicas with ALTER SYSTEM."),
             Self::NoAddress => ("no_address", "Restart its node with --advertise, or with an --rpc address that other nodes can reach."),
+            Self::Uneven => ("uneven", "Read the plan in partita.rebalance_steps, then call partita.approve_plan or partita.cancel_plan."),
         }
     }
 }
@@ -143,6 +146,10 @@ pub(crate) fn problems(survey: &Survey) -> Vec<Problem> {
     let is_news = |problem: &Problem| problem.kind == Kind::Disk || problem.worker.is_none_or(|worker| !explained.contains(&worker));
     problems.extend(survey.state.all_groups().flat_map(|group| of_group(survey, group)).filter(is_news));
     problems.extend(of_nodes(&survey.state));
+    problems.extend(survey.state.plans().filter(|plan| plan.state == PlanState::Proposed).map(|plan| {
+        let text = format!("the cluster is uneven: plan {} waits for approval", plan.id);
+        Problem { kind: Kind::Uneven, group: None, worker: None, text }
+    }));
     problems
 }
 

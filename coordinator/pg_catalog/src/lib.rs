@@ -8,7 +8,7 @@
 //! - `rows`: one function for the rows of each relation, in one folder for each schema.
 //! - `definition_text`, `view_text`, `routine_text`, `partition_constraint` and `signatures`: objects as SQL text.
 //! - `context`: `SystemContext`, one statement's view of its session. `roles`: role names and access lists. `sizes`: partition sizes from the workers.
-//! - `health`: what is wrong with the cluster.
+//! - `health`: what is wrong with the cluster. `rebalancing`: the functions that move partitions.
 //!
 //! Invariants:
 //!
@@ -25,6 +25,7 @@ pub mod host;
 mod object_names;
 mod partition_constraint;
 mod provider;
+mod rebalancing;
 mod roles;
 mod routine_text;
 mod rows;

@@ -12,7 +12,7 @@ use catalog::objects::{
 use catalog::state::changes::Change;
 use catalog::state::{CatalogState, PUBLIC_SCHEMA};
 use common::datum::Datum;
-use common::ids::{Epoch, GroupId, Oid, PartitionId, RelationId, ShardId, Timestamp, WorkerId};
+use common::ids::{GroupId, Oid, PartitionId, RelationId, ShardId, Timestamp, WorkerId};
 use common::types::{Scalar, SqlType};
 use functions::context::{CatalogLookup, SessionSettings};
 use partition::key::{KeyColumn, KeySchema};
@@ -54,7 +54,7 @@ fn partitioning(method: PartitionMethod, attnum: i16, ty: SqlType) -> Partitioni
 }
 
 fn map(relation: u32, first: u64, bound: Bytes) -> PartitionMap {
-    let part = |id, lower| Partition { id: PartitionId(id), lower, epoch: Epoch(1), group: GroupId(1), shard: ShardId(0) };
+    let part = |id, lower| Partition::new(PartitionId(id), lower, GroupId(1), ShardId(0));
     PartitionMap {
         relation: RelationId(relation),
         partitions: vec![part(first, Bytes::new()), part(first + 1, bound)],

@@ -3,6 +3,7 @@
 //! - [`schema_view`]: one catalog state as the binder sees it, with the caches for its version. Start here.
 //! - Write targets: [`target_table`] (row layout, keys, checks, indexes), [`target_tree`] (a table with its inheritance children), [`partition_routing`]
 //!   (declarative partitions), [`foreign_keys`] (compiled keys) and [`write_set`] (a statement's writes by worker and partition).
+//!   [`rerouting`] follows partitions that have moved.
 //! - Access control: [`privileges`], [`session_roles`] and [`passwords`].
 //! - Configuration: [`settings`] (PostgreSQL's GUCs) and [`isolation`] (transaction modes).
 //! - Objects: [`built_in`] (PostgreSQL's types, functions and system relations), [`operator_classes`], [`routine_signatures`] and [`names`].
@@ -25,6 +26,7 @@ pub mod operator_classes;
 pub mod partition_routing;
 pub mod passwords;
 pub mod privileges;
+pub mod rerouting;
 pub mod routine_signatures;
 pub mod schema_view;
 pub mod session_roles;

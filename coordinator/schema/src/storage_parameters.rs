@@ -8,6 +8,7 @@ pub mod colocation;
 pub mod shown;
 
 use catalog::objects::{IndexColumn, Table};
+pub use catalog::rebalance::policies::SPLIT_SIZE;
 
 /// A storage parameter: name and value.
 pub type Parameter = (String, String);
@@ -27,8 +28,10 @@ pub const PARTITIONS: &str = "partitions";
 /// The number of hash buckets.
 pub const BUCKETS: &str = "buckets";
 
-/// Whether the number of partitions is fixed or dynamic.
+/// Who decides the number of partitions.
 pub const POLICY: &str = "policy";
+/// How many partitions each worker has under the policy `per_node`.
+pub const PARTITIONS_PER_NODE: &str = "partitions_per_node";
 
 /// An existing table whose co-location group this one joins.
 pub const COLOCATE_WITH: &str = "colocate_with";
@@ -43,10 +46,13 @@ pub const SCOPE: &str = "scope";
 pub const MAINTENANCE: &str = "maintenance";
 
 /// The parameters of tables that PostgreSQL does not have.
-const OF_TABLES: [&str; 8] = [PARTITION_BY, SPLIT_AT, KEY_COLUMNS, PARTITIONS, BUCKETS, POLICY, COLOCATE_WITH, COLOCATION_GROUP];
+pub const OF_TABLES: [&str; 10] =
+    [PARTITION_BY, SPLIT_AT, KEY_COLUMNS, PARTITIONS, BUCKETS, POLICY, SPLIT_SIZE, PARTITIONS_PER_NODE, COLOCATE_WITH, COLOCATION_GROUP];
 
 /// The parameters of indexes that PostgreSQL does not have.
-pub const OF_INDEXES: [&str; 5] = [SCOPE, MAINTENANCE, PARTITION_BY, SPLIT_AT, PARTITIONS];
+pub const OF_INDEXES: [&str; 8] = [SCOPE, MAINTENANCE, PARTITION_BY, SPLIT_AT, PARTITIONS, POLICY, SPLIT_SIZE, PARTITIONS_PER_NODE];
+/// The parameters of a policy, which can be changed without moving a row.
+pub const OF_POLICIES: [&str; 3] = [POLICY, SPLIT_SIZE, PARTITIONS_PER_NODE];
 
 /// The value of a parameter; the last one if it is given more than once.
 pub fn value<'a>(parameters: &'a [Parameter], name: &str) -> Option<&'a str> {

@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use catalog::objects::PartitionMap;
+use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{GroupId, Oid, PartitionId, RelationId};
 use partition::bounds::Bounds;
 use query::memory::Reservation;
 use rpc::worker_api::{PartitionRef, PartitionWrites, Precondition, RowWrite};
+
+use crate::rerouting::has_moved;
 
 /// Where a relation's rows go.
 #[derive(Clone, Copy)]
@@ -55,6 +58,28 @@ impl WriteSet {
             .or_insert_with(|| PartitionWrites { relation: to.relation, partition, writes: Vec::new(), constraint: to.constraint })
             .writes
             .push(write);
+    }
+
+    /// Sends the writes of partitions that have moved, split or merged to the owners in a newer state. Those of a relation that has changed in
+    /// another way stay as they are, and will be refused.
+    pub fn reroute(&mut self, state: &CatalogState) {
+        let mut moved = Vec::new();
+        for parts in self.by_group.values_mut() {
+            moved.extend(parts.extract_if(.., |_, part| has_moved(state, part.relation, part.partition)).map(|(_, part)| part));
+        }
+        self.by_group.retain(|_, parts| !parts.is_empty());
+        for PartitionWrites { relation, writes, constraint, .. } in moved {
+            let Some((map, bounds)) = state.partition_map(relation).zip(state.bounds(relation)) else { continue };
+            for write in writes {
+                (self.bytes, self.rows) = (self.bytes - bytes_of(&write), self.rows - 1);
+                self.add(Destination { relation, map: &map, bounds: &bounds, constraint }, write.key, write.row, write.precondition);
+            }
+        }
+    }
+
+    /// The partitions that it writes.
+    pub fn partitions(&self) -> impl Iterator<Item = (GroupId, RelationId, PartitionRef)> + '_ {
+        self.by_group.iter().flat_map(|(group, parts)| parts.values().map(|part| (*group, part.relation, part.partition)))
     }
 
     /// Notes a row that foreign keys must know of.

@@ -34,6 +34,7 @@ mod notification_outbox;
 mod notifications;
 pub mod peers;
 pub mod pending_notifications;
+mod plans;
 pub mod replicas;
 pub mod schema_changes;
 pub mod sequences;

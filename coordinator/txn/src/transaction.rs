@@ -5,6 +5,7 @@
 
 mod buffer;
 mod commit;
+mod moves;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use common::error::Report;
-use common::ids::{CatalogVersion, GroupId, OwnWrites, RelationId, Timestamp, TransactionId};
+use common::ids::{CatalogVersion, GroupId, OwnWrites, PartitionId, RelationId, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
 use futures::future::join_all;
 use query::read_log::ReadLog;
@@ -23,6 +24,7 @@ use self::buffer::{Buffered, WriteBuffer};
 use crate::coordinator::Coordinator;
 
 pub use commit::commit_statement;
+pub use moves::is_stale;
 
 /// How often a decision is told to a participant that does not answer; then it finds out by itself.
 const DECIDE_ATTEMPTS: u32 = 5;
@@ -96,6 +98,8 @@ pub struct Transaction {
     has_written: bool,
     /// The key spaces that were written.
     relations: BTreeSet<RelationId>,
+    /// The partitions that stay where they are for it; see [`moves`].
+    claimed: BTreeSet<PartitionId>,
     buffer: WriteBuffer,
     serializable: Option<SerializableReads>,
     ended: bool,
@@ -113,6 +117,7 @@ impl Transaction {
             stage: 1,
             has_written: false,
             relations: BTreeSet::new(),
+            claimed: BTreeSet::new(),
             buffer: WriteBuffer::default(),
             serializable: None,
             ended: false,
@@ -242,6 +247,7 @@ impl Transaction {
         if self.has_buffered() {
             Box::pin(self.flush(wait)).await?;
         }
+        let version = self.follow_moves(version, writes, wait).await?;
         self.requests(version, writes.take(), wait, false).send().await
     }
 

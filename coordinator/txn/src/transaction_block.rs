@@ -147,6 +147,11 @@ impl TransactionBlock {
         }
     }
 
+    /// Whether the block has asked any group to lock or write.
+    pub fn has_work(&self) -> bool {
+        self.0.as_ref().is_some_and(|block| block.transaction.is_some())
+    }
+
     /// The groups that vote on the block's writes; none when it has not written.
     pub fn voters(&self) -> Vec<GroupId> {
         self.0.as_ref().and_then(|block| block.transaction.as_ref()).map(Transaction::voters).unwrap_or_default()

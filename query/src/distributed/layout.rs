@@ -19,8 +19,6 @@ use crate::scan::{ScanColumn, ScanPiece};
 
 /// Streams that one group is asked for, at most: one for each core of a small machine.
 const STREAMS_MAX: usize = 4;
-/// A bound of a hash table that is no longer than this cuts between hash values, not within one.
-const HASH_PREFIX_BYTES: usize = 2;
 
 /// A stream: a group and a number there.
 pub type Slot = (GroupId, usize);
@@ -46,7 +44,8 @@ impl Layout {
     pub fn of_scan(table: &Table, map: &PartitionMap, columns: &[ScanColumn]) -> Option<Self> {
         let partitioning = &table.partitioning;
         let is_hash = partitioning.method == PartitionMethod::Hash && partitioning.key.hash_columns == partitioning.columns.len();
-        if !is_hash || map.partitions.iter().any(|p| p.lower.len() > HASH_PREFIX_BYTES) {
+        // No bound of a hash table parts the rows that have the same values of its partition columns.
+        if !is_hash {
             return None;
         }
         let place = |attnum: &i16| {

@@ -17,6 +17,7 @@ use common::sqlstate::SqlState;
 use futures::{Stream, StreamExt, stream};
 use rpc::catalog_api::{CatalogApi, CatalogUpdate, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall, UpdateStream};
 use rpc::coordinator_api::{ActivityState, CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock};
+use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::host_api::Members;
 use rpc::identity::{CatalogPosition, ClusterId, RunId};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockOwner, LockTarget, LockWait, LockWaiter, WaitTicket};
@@ -295,6 +296,10 @@ impl WorkerApi for FakeWorker {
 
     async fn index_lag(&self) -> Answer<Vec<IndexLag>> {
         Ok(vec![index_lag()])
+    }
+
+    async fn handover(&self, _: HandoverRequest) -> Answer<HandoverReply> {
+        Ok(HandoverReply::Done)
     }
 
     async fn build_index(&self, _: CatalogVersion, index: Oid) -> Answer<Result<u64, WriteOutcome>> {

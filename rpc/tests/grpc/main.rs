@@ -306,7 +306,7 @@ async fn the_catalog_answers_over_the_network() {
         last_timestamp: Timestamp(40),
     };
     assert_eq!(client.register(request).await.unwrap().id, WorkerId(6));
-    let beat = |id| Heartbeat { worker: WorkerId(id), run: RunId(2), log_end: LogPosition(5) };
+    let beat = |id| Heartbeat { worker: WorkerId(id), run: RunId(2), log_end: LogPosition(5), protocol: 4 };
     client.heartbeat(beat(6)).await.unwrap();
     assert_eq!(client.oldest_snapshot("me".to_owned(), Timestamp(50)).await.unwrap(), Timestamp(49));
     let expected = ["propose 4 changes", "timestamps 10", "ids 3", "register there:1", "heartbeat 6", "oldest me 50"];

@@ -66,10 +66,13 @@ pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Res
         }
     }
 
+    let rebalancing = stop.child_token();
+    common::tasks::spawn("rebalance", catalog::rebalance::run(Arc::clone(&service), directory, rebalancing.clone()));
     let psql = listeners::psql(clients.address());
     let serving = clients.serve(dispatcher, stop.clone()).await?;
     listeners::say_ready(&format!("partita is ready: {psql}"));
     let served = nodes::unless_failed(cache.failed(), &stop, nodes::served(&stop, "the coordinator", serving)).await;
+    rebalancing.cancel();
     workers.shut_down().await;
     service.shut_down();
     served

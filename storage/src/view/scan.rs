@@ -8,7 +8,7 @@
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
-use common::ids::Timestamp;
+use common::ids::{Timestamp, TransactionId};
 use redb::{AccessGuard, Range};
 
 use super::{Layers, Reader, ScanEnd, ScanRange, Verdict, Visitor, content_of};
@@ -77,8 +77,13 @@ impl<'a> Stream<'a> {
         Ok(stream)
     }
 
+    /// The base, if that is its layer.
+    pub(super) fn base_view(&self) -> Option<&'a BaseView> {
+        self.base.as_ref().map(|(base, _)| *base)
+    }
+
     /// Goes one version on; hands back the one that it stood at.
-    fn next(&mut self, range: &ScanRange<'_>) -> Result<Option<Version<'a>>, StorageError> {
+    pub(super) fn next(&mut self, range: &ScanRange<'_>) -> Result<Option<Version<'a>>, StorageError> {
         let last = self.step(range)?;
         if !self.hidden.is_empty() {
             self.skip_hidden(range)?;
@@ -119,7 +124,7 @@ fn contains(range: &ScanRange<'_>, held: &Held<'_>) -> bool {
 }
 
 /// The streams of all layers that have something in the range, newest layer first.
-fn streams<'a>(layers: &'a Layers, range: &ScanRange<'_>) -> Result<Vec<Stream<'a>>, StorageError> {
+pub(super) fn streams<'a>(layers: &'a Layers, range: &ScanRange<'_>) -> Result<Vec<Stream<'a>>, StorageError> {
     let (mut streams, hidden) = memory_streams(layers, range)?;
     if let Some(base) = &layers.base {
         streams.push(Stream::base(base, range, hidden)?);
@@ -153,7 +158,7 @@ pub(super) fn memory_streams<'a>(layers: &'a Layers, range: &ScanRange<'_>) -> R
 
 /// The stream whose version comes first. Of equal versions, the newest layer's is the last that was written: it comes first forward
 /// and last backward, so that it decides.
-fn first(streams: &[Stream<'_>], reverse: bool) -> Option<usize> {
+pub(super) fn first(streams: &[Stream<'_>], reverse: bool) -> Option<usize> {
     if let [only] = streams {
         return only.head.is_some().then_some(0);
     }
@@ -185,12 +190,16 @@ pub(super) fn scan(layers: &Layers, range: ScanRange<'_>, reader: Reader<'_>, vi
 }
 
 fn judge(version: &Version<'_>, base: Option<&BaseView>, reader: &mut Reader<'_>) -> Result<Verdict, StorageError> {
-    let tag = match (version, base) {
+    Ok(reader.judge(version.written(), tag_of(version, base)?))
+}
+
+#[inline]
+pub(super) fn tag_of(version: &Version<'_>, base: Option<&BaseView>) -> Result<Option<TransactionId>, StorageError> {
+    Ok(match (version, base) {
         (Version::Memory(held), _) => held.key().content().tag,
         (Version::Base { content, .. }, Some(base)) => content_of(base, content.value())?.tag,
         (Version::Base { .. }, None) => None,
-    };
-    Ok(reader.judge(version.written(), tag))
+    })
 }
 
 /// Lends a row to the visitor; deletions are not rows.
@@ -214,7 +223,7 @@ pub(super) fn forward(
     // The version that decided its key: the rest of the key's versions are passed over.
     let mut decided: Option<Version<'_>> = None;
     while let Some(index) = first(&streams, false) {
-        let base = streams[index].base.as_ref().map(|(base, _)| *base);
+        let base = streams[index].base_view();
         let Some(version) = streams[index].next(range)? else { break };
         if decided.as_ref().is_some_and(|decided| decided.key() == version.key()) {
             continue;
@@ -248,7 +257,7 @@ fn backward(
         let index = first(&streams, true);
         let next = match index {
             Some(index) => {
-                let base = streams[index].base.as_ref().map(|(base, _)| *base);
+                let base = streams[index].base_view();
                 streams[index].next(range)?.map(|version| (version, base))
             }
             None => None,

@@ -1,5 +1,5 @@
 //! Histories of concurrent clients over real processes, searched for what the isolation level forbids, while processes are killed, paused
-//! and cut off.
+//! and cut off, and partitions move, split and merge.
 //!
 //! `PARTITA_HISTORY_SECONDS` says how long clients run (default 20), `PARTITA_HISTORY_SEED` repeats the random choices of a run.
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test fails by panicking, and prints its seed")]
@@ -16,7 +16,7 @@ use tests::client::{Address, Client};
 use tests::history::check::{Told, check};
 use tests::history::faults::{self, Fault, NODES};
 use tests::history::run::{Shared, create_tables, finish, run_client};
-use tests::history::{History, Level, Outcome, chaos};
+use tests::history::{History, Level, Outcome, chaos, moves};
 use tests::nodes::Nodes;
 use tests::nodes::network::Network;
 use tests::number_from_environment;
@@ -49,6 +49,20 @@ fn histories(addresses: &[Address], clock: &SystemClock, seed: u64, disturb: imp
             })
             .collect()
     })
+}
+
+/// Lets partitions change while `disturb` does what it does.
+fn with_moves(addresses: &[Address], seed: u64, disturb: impl FnOnce()) {
+    let stop = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let mover = scope.spawn(|| moves::shuffle(addresses, seed, &stop));
+        let disturbed = std::panic::catch_unwind(AssertUnwindSafe(disturb));
+        stop.store(true, Ordering::Relaxed);
+        disturbed.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        let done = mover.join().unwrap();
+        println!("{done} moves, splits and merges");
+        assert!(done > 0, "seed {seed}");
+    });
 }
 
 /// Fails with what is wrong with them.
@@ -86,7 +100,7 @@ fn a_cluster_whose_processes_die_and_stand_still_keeps_what_each_level_promises(
     let histories = histories(&addresses, &clock, seed, || {
         let mut random = StdRng::seed_from_u64(seed);
         let length = Duration::from_secs(seconds);
-        events = chaos::disturb(&mut cluster, &plan, &mut random, || clock.monotonic() < length);
+        with_moves(&addresses, seed, || events = chaos::disturb(&mut cluster, &plan, &mut random, || clock.monotonic() < length));
     });
     println!("{} events", events.len());
     let histories = finish(histories, cluster.address(), &clock);
@@ -110,7 +124,8 @@ fn replicated(name: &str, new: impl FnOnce(&Path) -> Nodes, faults: &[Fault]) {
     prepare(&mut nodes.client(0)).or_else(|_| prepare(&mut nodes.client(0))).unwrap();
     let clock = SystemClock::new();
     let histories = histories(&addresses, &clock, seed, || {
-        faults::disturb(&mut nodes, faults, &mut StdRng::seed_from_u64(seed), || clock.monotonic() < length, |event| println!("{event}"));
+        let (mut random, goes_on) = (StdRng::seed_from_u64(seed), || clock.monotonic() < length);
+        with_moves(&addresses, seed, || faults::disturb(&mut nodes, faults, &mut random, goes_on, |event| println!("{event}")));
     });
     let histories = finish(histories, &addresses[0], &clock).unwrap_or_else(|told| panic!("seed {seed}: {told}"));
     judge(&histories, seed, &[], String::new);

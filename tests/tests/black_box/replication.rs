@@ -6,8 +6,11 @@
 mod failover;
 mod fixtures;
 mod growth;
+mod handover_kills;
 mod load;
 mod majority;
+mod moves;
+mod rebalancing;
 mod repair;
 
 use std::time::Duration;

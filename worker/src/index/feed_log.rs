@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use common::ids::{LogPosition, RelationId, Timestamp, TransactionId};
+use common::ids::{LogPosition, RelationId, ShardId, Timestamp, TransactionId};
 use storage::{Change, Frame, Record};
 
 use crate::error::Result;
@@ -12,6 +12,11 @@ pub(crate) type Listener<'a> = dyn FnMut(Timestamp, &Change) -> Result<()> + Sen
 
 /// Changes of open transactions that are kept in memory; more are read from the log again when they are decided.
 const OPEN_BYTES_MAX: usize = 64 << 20;
+
+/// The first record of a frame whose versions come from another partition. They are no changes.
+pub(crate) fn import_marker() -> (ShardId, Record) {
+    (ShardId(0), Record::Opaque(bytes::Bytes::from_static(b"import")))
+}
 
 /// A transaction without a decision.
 #[derive(Debug)]
@@ -97,7 +102,8 @@ impl LogReader {
     ) -> Result<Vec<Reread>> {
         let mut rereads = Vec::new();
         for (next, frame) in frames {
-            for (_, record) in frame {
+            let is_import = frame.first() == Some(&import_marker());
+            for (_, record) in frame.into_iter().filter(|_| !is_import) {
                 self.take_record(table, record, next, listener, &mut rereads)?;
             }
             self.position = next;

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use common::ids::{LogPosition, RelationId, Timestamp};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::sync::{Notify, watch};
 
 /// So many segments of the log are kept for a feed that fails.
 pub(super) const BACKLOG_SEGMENTS: u64 = 4;
@@ -37,15 +38,25 @@ impl Saved {
 /// What the feeds of this worker need to be kept, by the index's key space: an index that gets a new one is built anew.
 #[derive(Debug)]
 pub(crate) struct Feeds {
-    pub(super) backlog_bytes_max: u64,
+    pub(crate) backlog_bytes_max: u64,
     pub(super) kept: Mutex<BTreeMap<RelationId, Saved>>,
     pub(super) reached: Mutex<HashMap<RelationId, Reached>>,
+    /// Signals that one has reached more.
+    pub(super) progress: watch::Sender<()>,
+    /// Wakes those that are idle.
+    pub(super) hurry: Notify,
 }
 
 impl Feeds {
     /// For a log with segments of this size.
     pub(crate) fn new(segment_bytes: u64) -> Self {
-        Self { backlog_bytes_max: segment_bytes.saturating_mul(BACKLOG_SEGMENTS), kept: Mutex::default(), reached: Mutex::default() }
+        let (kept, reached, progress, hurry) = Default::default();
+        Self { backlog_bytes_max: segment_bytes.saturating_mul(BACKLOG_SEGMENTS), kept, reached, progress, hurry }
+    }
+
+    /// Whether the feed of an index follows the log from a durable position.
+    pub(crate) fn is_built(&self, storage: RelationId) -> bool {
+        self.get(storage).is_some_and(|saved| saved.built)
     }
 
     /// Whether the feed of an index holds more of the log, which ends at `end`, than one that fails may.

@@ -29,7 +29,6 @@ const REBUILD_PATIENCE: Duration = Duration::from_secs(600);
 
 /// The index and its table at one catalog version.
 pub(crate) struct Target {
-    version: CatalogVersion,
     /// The key space of the rows.
     pub(crate) table: RelationId,
     maker: EntryMaker,
@@ -50,23 +49,30 @@ pub(crate) struct Sender {
     core: Arc<Core>,
     index: Oid,
     storage: RelationId,
-    version: CatalogVersion,
+    /// The version whose map gave the receivers.
+    opened: CatalogVersion,
     receivers: BTreeMap<GroupId, Receiver>,
 }
 
 impl Sender {
     pub(crate) fn new(core: Arc<Core>, index: Oid, storage: RelationId) -> Self {
-        Self { core, index, storage, version: CatalogVersion(0), receivers: BTreeMap::new() }
+        Self { core, index, storage, opened: CatalogVersion(0), receivers: BTreeMap::new() }
     }
 
     /// The index as the catalog has it.
-    pub(crate) fn target(&mut self, state: &CatalogState) -> Result<Target> {
+    pub(crate) fn target(&self, state: &CatalogState) -> Result<Target> {
         let unknown = || WorkerError::UnknownIndex(self.index);
         let index = state.index(self.index).filter(|index| index.storage == self.storage).ok_or_else(unknown)?;
         let table = state.table(index.table).ok_or_else(unknown)?;
         let (map, bounds) = state.partition_map(self.storage).zip(state.bounds(self.storage)).ok_or_else(unknown)?;
-        self.version = state.version();
-        Ok(Target { version: state.version(), table: table.storage, maker: EntryMaker::new(&table, &index)?, map, bounds })
+        self.require_unmoved(state)?;
+        Ok(Target { table: table.storage, maker: EntryMaker::new(&table, &index)?, map, bounds })
+    }
+
+    /// Refuses a state in which the entries have other owners than the receivers, or other watermarks.
+    fn require_unmoved(&self, state: &CatalogState) -> Result<()> {
+        let has_moved = || state.partition_map(self.storage).is_some_and(|map| map.has_moved_since(self.opened));
+        if state.last_switch().0 > self.opened && has_moved() { Err(WorkerError::StaleMap) } else { Ok(()) }
     }
 
     /// Whether the receivers' watermarks are known.
@@ -77,6 +83,8 @@ impl Sender {
     /// Asks all owners for their watermarks.
     pub(crate) async fn open(&mut self) -> Result<()> {
         let state = self.core.cache.current();
+        self.opened = state.version();
+        self.receivers.clear();
         let target = self.target(&state)?;
         let owners: BTreeSet<GroupId> = target.map.partitions.iter().map(|p| p.group).collect();
         for owner in owners {
@@ -135,7 +143,6 @@ impl Sender {
             let value = comes.then_some(entry.value);
             receiver.changes.push(IndexFeedChange { partition, at, key: entry.key, value });
         }
-        self.version = self.version.max(target.version);
         Ok(())
     }
 
@@ -192,7 +199,7 @@ impl Sender {
     fn request(&self, after: Timestamp, up_to: Timestamp) -> IndexFeedRequest {
         let source = (self.core.id, SOURCE_SHARD);
         IndexFeedRequest {
-            catalog_version: self.version,
+            catalog_version: self.opened,
             index: self.index,
             storage: self.storage,
             source,
@@ -203,7 +210,12 @@ impl Sender {
         }
     }
 
-    async fn call(&self, owner: GroupId, request: IndexFeedRequest) -> Result<Timestamp> {
+    async fn call(&self, owner: GroupId, mut request: IndexFeedRequest) -> Result<Timestamp> {
+        // With the watermark the owner must learn of the rows that have left this group before it.
+        self.core.pass_gates(|gate| gate.is_complete).await?;
+        let state = self.core.cache.current();
+        self.require_unmoved(&state)?;
+        request.catalog_version = state.version();
         let patience = if request.ends_rebuild { REBUILD_PATIENCE } else { ANSWER_PATIENCE };
         let group = self.core.directory.leader(owner)?;
         let mut answer = group.index_feed(request);

@@ -31,8 +31,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use catalog::state::changes;
 use common::error::SqlError;
-use common::ids::{LogPosition, Oid, RelationId, ShardId};
+use common::ids::{CatalogVersion, LogPosition, Oid, RelationId, ShardId};
+use common::sqlstate::SqlState;
 use rpc::worker_api::ReadAt;
 use storage::{Frame, Record};
 use tokio_util::sync::CancellationToken;
@@ -74,11 +76,11 @@ pub(crate) fn load(core: &Core) {
     hold(core);
 }
 
-/// Lets the log go up to what the feeds need.
-fn hold(core: &Core) {
+/// Lets the log go up to what the feeds and the copies of handovers need.
+pub(crate) fn hold(core: &Core) {
     // Locked until the engine knows it: a feed that begins meanwhile must not be overruled.
     let kept = core.feeds.kept.lock();
-    let from = kept.values().map(|saved| saved.position).min();
+    let from = kept.values().map(|saved| saved.position).chain(core.copies.oldest_position()).min();
     core.engine.hold_log(from.unwrap_or(LogPosition(u64::MAX)));
 }
 
@@ -87,9 +89,13 @@ pub(crate) async fn supervise(core: Arc<Core>, stop: CancellationToken) {
     // By key space and index: a table that is written anew hands its key spaces on, with what their feeds have reached.
     let mut running: HashMap<(RelationId, Oid), (CancellationToken, tokio::task::JoinHandle<()>)> = HashMap::new();
     let mut versions = core.cache.subscribe();
+    // An older state may not know of rows that have come.
+    stop.run_until_cancelled(versions.wait_for(|version| *version >= core.fence.floor)).await;
     loop {
         let state = core.cache.current();
-        let has_rows = |table: Oid| state.table(table).is_some_and(|table| !core.owned(&state, table.storage).is_empty());
+        let coming = || state.handovers().filter(|handover| handover.to == core.id).flat_map(|handover| &handover.parts);
+        let is_here = |rows| !core.owned(&state, rows).is_empty() || coming().any(|part| part.relation == rows);
+        let has_rows = |table: Oid| state.table(table).is_some_and(|table| is_here(table.storage));
         let wanted = state.asynchronous_indexes().filter(|index| has_rows(index.table));
         let wanted: HashMap<RelationId, Oid> = wanted.map(|index| (index.storage, index.oid)).collect();
         let gone: Vec<_> = running.keys().filter(|(storage, index)| wanted.get(storage) != Some(index)).copied().collect();
@@ -98,11 +104,11 @@ pub(crate) async fn supervise(core: Arc<Core>, stop: CancellationToken) {
                 stop.cancel();
                 let _ended = task.await;
             }
-            if !wanted.contains_key(&storage) {
-                core.feeds.kept.lock().remove(&storage);
-                core.feeds.reached.lock().remove(&storage);
-                hold(&core);
-            }
+        }
+        let unwanted: Vec<_> = core.feeds.kept.lock().extract_if(.., |storage, _| !wanted.contains_key(storage)).collect();
+        core.feeds.reached.lock().retain(|storage, _| wanted.contains_key(storage));
+        if !unwanted.is_empty() && !stop.is_cancelled() {
+            hold(&core);
         }
         for (storage, index) in wanted {
             running.entry((storage, index)).or_insert_with(|| {
@@ -125,7 +131,7 @@ async fn follow(feed: Feed, stop: CancellationToken) {
     loop {
         let Some(Err(error)) = stop.run_until_cancelled(feed.run()).await else { return };
         tracing::debug!(index = %feed.index, %error, state = %error.sqlstate(), "an index feed starts again");
-        if matches!(error, WorkerError::SnapshotTooOld) || feed.core.feeds.is_far_behind(feed.storage, feed.core.engine.log_end()) {
+        if error.sqlstate() == SqlState::SNAPSHOT_TOO_OLD || feed.core.feeds.is_far_behind(feed.storage, feed.core.engine.log_end()) {
             stop.run_until_cancelled(feed.give_up_log(&error)).await;
         }
         if stop.run_until_cancelled(tokio::time::sleep(RETRY)).await.is_none() {
@@ -152,9 +158,10 @@ impl Feed {
             }
         };
         let saved = if saved.built { saved } else { self.build(saved, &mut sender).await? };
-        let mut log = LogReader::new(saved.position, saved.snapshot);
+        let mut log = LogReader::new(saved.position, saved.snapshot.max(self.core.delivered(self.storage)));
         let mut saved = saved;
         loop {
+            let hurry = self.core.feeds.hurry.notified();
             let was_idle = self.step(&mut log, &mut sender).await?;
             let position = log.restart_position();
             if position.0.saturating_sub(saved.position.0) >= SAVE_BYTES.min(self.core.feeds.backlog_bytes_max / BACKLOG_SEGMENTS) {
@@ -163,7 +170,7 @@ impl Feed {
                 hold(&self.core);
             }
             if was_idle {
-                tokio::time::sleep(IDLE).await;
+                _ = tokio::time::timeout(IDLE, hurry).await;
             }
         }
     }
@@ -216,11 +223,13 @@ impl Feed {
 
     /// Sends the entries of all rows of the snapshot.
     async fn build(&self, saved: Saved, sender: &mut Sender) -> Result<Saved> {
+        // The rows that have come before the snapshot belong to it. An empty proposal answers the newest version.
+        let newest = self.core.catalog.propose(CatalogVersion(u64::MAX), changes::serialize(&[])).await?;
+        let state = self.core.state(newest).await?;
         sender.open().await?;
-        let state = self.core.cache.current();
         let table = state.index(self.index).and_then(|index| state.table(index.table)).ok_or(WorkerError::UnknownIndex(self.index))?;
         self.core.settle(table.storage, ReadAt::Snapshot(saved.snapshot)).await?;
-        let target = sender.target(&state)?;
+        let target = sender.target(&self.core.cache.current())?;
         for partition in self.core.owned(&state, table.storage) {
             let mut from = Some(partition.range.lo.clone());
             while let Some(lo) = from {
@@ -284,6 +293,7 @@ impl Feed {
     fn note_reached(&self, log: &LogReader, sender: &Sender) {
         let reached = Reached { watermark: sender.watermark(), position: log.restart_position() };
         self.core.feeds.reached.lock().insert(self.storage, reached);
+        self.core.feeds.progress.send_replace(());
     }
 
     async fn read_log(&self, from: LogPosition) -> Result<Vec<(LogPosition, Frame)>> {

@@ -25,6 +25,7 @@ use crate::core::Core;
 use crate::error::{Result, WorkerError};
 use crate::index::entries::stored_key;
 use crate::index::watermarks::{Gap, Mark, Source, Turn};
+use crate::locks::Held;
 
 /// Where watermarks are kept.
 const MARKS_SHARD: ShardId = ShardId(0);
@@ -40,10 +41,31 @@ fn metadata_key(prefix: &[u8], storage: RelationId, (group, shard): Source) -> B
     [prefix, &storage.0.to_be_bytes(), &group.0.to_be_bytes(), &shard.0.to_be_bytes()].concat().into()
 }
 
+/// The records that store a watermark, and a gap if it has changed.
+pub(super) fn mark_records(storage: RelationId, source: Source, watermark: Timestamp, gap: Option<Gap>) -> Frame {
+    let values =
+        gap.map(|gap| (GAP_PREFIX, gap.encode())).into_iter().chain([(MARK_PREFIX, Bytes::copy_from_slice(&watermark.0.to_be_bytes()))]);
+    values
+        .map(|(prefix, value)| (MARKS_SHARD, Record::Metadata { key: metadata_key(prefix, storage, source), value: Some(value) }))
+        .collect()
+}
+
+/// Whether a partition of an index has moved, split or merged after that version.
+fn has_moved(state: &CatalogState, storage: RelationId, version: CatalogVersion) -> bool {
+    state.last_switch().0 > version && state.partition_map(storage).is_some_and(|map| map.has_moved_since(version))
+}
+
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::index_feed`].
     pub(crate) async fn take_feed(self: &Arc<Self>, request: IndexFeedRequest) -> Result<Timestamp> {
-        let state = self.state(request.catalog_version).await?;
+        self.state(request.catalog_version).await?;
+        let held = Held::for_statement(&self.locks, 0);
+        let enter = || self.writers.enter(&self.cache, std::iter::once(request.storage), held.owner()).1;
+        let writing = self.enter_unsealed(request.storage, enter).await?;
+        let state = self.cache.current();
+        if has_moved(&state, request.storage, request.catalog_version) {
+            return Err(WorkerError::StaleMap);
+        }
         let index =
             state.index(request.index).filter(|index| index.storage == request.storage).ok_or(WorkerError::UnknownIndex(request.index))?;
         let turn = self.mark(index.storage, request.source).turn;
@@ -53,8 +75,6 @@ impl Core {
             return Ok(mark.watermark);
         }
         let (up_to, source, ends_rebuild) = (request.up_to.max(mark.watermark), request.source, request.ends_rebuild);
-        let metadata =
-            |prefix, value| (MARKS_SHARD, Record::Metadata { key: metadata_key(prefix, index.storage, source), value: Some(value) });
         let mut frame = self.entries_frame(&state, &index, request)?;
         if ends_rebuild {
             self.remove_older_entries(&state, &index, source.0, up_to).await?;
@@ -63,11 +83,11 @@ impl Core {
                 let from = if self.engine.oldest_snapshot() < mark.gap.to { mark.gap.from } else { mark.watermark };
                 mark.gap = Gap { from, to: up_to };
             }
-            frame.push(metadata(GAP_PREFIX, mark.gap.encode()));
         }
-        if !frame.is_empty() {
-            frame.push(metadata(MARK_PREFIX, Bytes::copy_from_slice(&up_to.0.to_be_bytes())));
-            self.pipeline.submit(Job::plain(frame)).await?;
+        if ends_rebuild || !frame.is_empty() {
+            frame.extend(mark_records(index.storage, source, up_to, ends_rebuild.then_some(mark.gap)));
+            // A seal waits for the frame even if this call is dropped, and for the watermark in memory too.
+            self.pipeline.submit(Job::plain(frame).holding(Held::new(&self.locks, held.owner()), writing.again())).await?;
         }
         self.marks.known.lock().insert((index.storage, source), Mark { watermark: up_to, ..mark });
         self.marks.moved.send_replace(());
@@ -84,6 +104,10 @@ impl Core {
     ) -> Result<()> {
         let table = state.table(index.table).ok_or(WorkerError::UnknownIndex(index.oid))?;
         let (map, bounds) = state.partition_map(table.storage).zip(state.bounds(table.storage)).ok_or(WorkerError::StaleMap)?;
+        // The snapshot lacks the rows that the source has got since.
+        if map.partitions.iter().any(|rows| rows.group == source && rows.arrival.is_some_and(|arrival| arrival.at > snapshot)) {
+            return Err(WorkerError::SnapshotTooOld);
+        }
         for partition in self.owned(state, index.storage) {
             let mut from = Some(partition.range.lo.clone());
             while let Some(lo) = from {
@@ -118,7 +142,7 @@ impl Core {
     }
 
     /// The watermark of an index and a source, read from disk the first time.
-    fn mark(&self, storage: RelationId, source: Source) -> Mark {
+    pub(super) fn mark(&self, storage: RelationId, source: Source) -> Mark {
         let mut known = self.marks.known.lock();
         let mark = known.entry((storage, source)).or_insert_with(|| {
             let stored = |prefix| self.engine.metadata(MARKS_SHARD, &metadata_key(prefix, storage, source));
@@ -143,14 +167,17 @@ impl Core {
         let mut moved = self.marks.moved.subscribe();
         let fresh = async {
             loop {
+                self.pass_gates(|gate| gate.seal.relations.contains(&storage)).await?;
                 let state = self.cache.current();
                 let index = state.index(index).ok_or(WorkerError::UnknownIndex(index))?;
-                if index.storage != storage {
+                if index.storage != storage || has_moved(&state, storage, version) {
                     return Ok(false);
                 }
                 let marks: Vec<Mark> = self.sources(&state, &index).into_iter().map(|source| self.mark(index.storage, source)).collect();
                 if marks.iter().all(|mark| mark.watermark >= at) {
-                    return Ok(!marks.iter().any(|mark| mark.gap.has(at, self.engine.oldest_snapshot())));
+                    // A group whose rows have left may have fed this snapshot.
+                    let mut gaps = state.groups().map(|group| self.mark(storage, (group.id, SOURCE_SHARD)).gap);
+                    return Ok(!gaps.any(|gap| gap.has(at, self.engine.oldest_snapshot())));
                 }
                 // The sender lives as long as this worker.
                 let _moved = moved.changed().await;

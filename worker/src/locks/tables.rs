@@ -35,7 +35,12 @@ impl Core {
         let (participant, _turn) = self.turn(request.transaction, request.wait.session, request.is_known).await?;
         participant.refuse_late(request.stage)?;
         let owner = Owner::Transaction(request.transaction);
-        let announced = AnnouncedTable::new(&self.locks, request.relation, request.stops_readers);
+        let announce = || AnnouncedTable::new(&self.locks, request.relation, request.stops_readers);
+        let announced = self.enter_unsealed(request.relation, announce).await?;
+        // The sender does not know all the groups that it must ask.
+        if self.cache.current().partition_map(request.relation).is_some_and(|map| map.has_moved_since(request.catalog_version)) {
+            return Err(WorkerError::StaleMap);
+        }
         let before = self.writers.next_number();
         let mut held = Held::new(&self.locks, owner);
         let locked = unless_aborted(&participant, async {
@@ -154,8 +159,15 @@ impl Core {
             if fresh.iter().any(is_late) {
                 continue;
             }
+            let partitions: Vec<_> = writes.iter().map(|part| part.partition.id).collect();
+            if !self.try_use(owner, &partitions) {
+                drop(writing);
+                self.await_use(&partitions).await?;
+                continue;
+            }
+            let newest = self.cache.current();
             for part in writes {
-                self.check_writable(&state, part.relation, part.partition)?;
+                self.check_writable(&newest, part.relation, part.partition)?;
             }
             return Ok((state, writing));
         }

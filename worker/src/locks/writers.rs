@@ -5,6 +5,7 @@
 //! every writer that works with an older one.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +23,8 @@ struct Active {
     version: CatalogVersion,
     owner: Owner,
     relations: Vec<RelationId>,
+    /// How many [`Writing`]s stand for it.
+    guards: u32,
 }
 
 #[derive(Debug, Default)]
@@ -51,6 +54,12 @@ impl Writing {
         &self.relations
     }
 
+    /// One more of the same, which is waited for as this one is.
+    pub(crate) fn again(&self) -> Self {
+        self.writers.entered.lock().active.entry(self.number).and_modify(|active| active.guards += 1);
+        Self { writers: Arc::clone(&self.writers), number: self.number, relations: self.relations.clone() }
+    }
+
     /// Whether keeping this one makes keeping `later` needless.
     pub(crate) fn covers(&self, later: &Self) -> bool {
         self.number < later.number && later.relations.iter().all(|relation| self.relations.contains(relation))
@@ -71,7 +80,7 @@ impl Writers {
         let state = cache.current();
         let number = entered.next;
         entered.next += 1;
-        entered.active.insert(number, Active { version: state.version(), owner, relations: relations.clone() });
+        entered.active.insert(number, Active { version: state.version(), owner, relations: relations.clone(), guards: 1 });
         drop(entered);
         (state, Writing { writers: Arc::clone(self), number, relations })
     }
@@ -97,6 +106,12 @@ impl Writers {
         let entered = self.entered.lock();
         let present = entered.active.range(..next).filter(|(_, active)| active.owner != own && active.relations.contains(&relation));
         present.map(|(_, active)| active.owner).collect()
+    }
+
+    /// Whether a statement without a transaction writes `relation` now, and has a number below `next`.
+    pub(crate) fn has_statement(&self, relation: RelationId, next: u64) -> bool {
+        let is_it = |active: &Active| !matches!(active.owner, Owner::Transaction(_)) && active.relations.contains(&relation);
+        self.entered.lock().active.range(..next).any(|(_, active)| is_it(active))
     }
 
     /// Whether somebody writes `relation` already.
@@ -133,7 +148,12 @@ impl Writers {
 
 impl Drop for Writing {
     fn drop(&mut self) {
-        self.writers.entered.lock().active.remove(&self.number);
+        if let Entry::Occupied(mut active) = self.writers.entered.lock().active.entry(self.number) {
+            active.get_mut().guards -= 1;
+            if active.get().guards == 0 {
+                active.remove();
+            }
+        }
         self.writers.left.notify_waiters();
     }
 }

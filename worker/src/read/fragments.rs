@@ -12,6 +12,8 @@ impl Core {
     /// See [`rpc::worker_api::WorkerApi::fragment`].
     pub(crate) async fn fragment(self: &Arc<Self>, request: FragmentRequest) -> Result<BatchStream> {
         self.state(request.context.catalog_version).await?;
+        // Its snapshot is older than any later seal.
+        self.pass_gates(|gate| gate.is_complete).await?;
         Ok(query::distributed::fragment::run(request, Arc::new(StorageScan::new(self)))?)
     }
 }

@@ -45,6 +45,7 @@ impl Core {
     pub(crate) async fn get(self: &Arc<Self>, request: GetRequest) -> Result<Vec<Option<FoundRow>>> {
         let GetRequest { context, relation, partition, keys } = request;
         self.admit_reads(&context, relation, partition).await?;
+        self.activity.count(self.clock.as_ref(), (relation, partition.id), keys.first().map_or(&[], |key| key), 0);
         let reader = self.run(relation, context.at, KeyReader::new(partition.shard, relation, context.own, keys)).await?;
         self.require_known(&context)?;
         Ok(reader.rows)
@@ -72,6 +73,7 @@ impl Core {
         }
         if prefix == 0 {
             self.clip(&mut request);
+            self.activity.count(self.clock.as_ref(), (request.relation, request.partition.id), &request.lo, 0);
         }
         let limit = usize::try_from(request.limit).unwrap_or(usize::MAX).min(RANGE_ROWS_MAX);
         let (relation, context) = (request.relation, request.context);
@@ -125,10 +127,8 @@ impl Core {
 
     /// Keeps a request within its partition: other partitions of the relation may lie beside it in the same shard.
     fn clip(&self, request: &mut RangeRequest) {
-        let state = self.cache.current();
-        let (Some(map), Some(bounds)) = (state.partition_map(request.relation), state.bounds(request.relation)) else { return };
-        let Some(at) = map.partitions.iter().position(|p| p.id == request.partition.id) else { return };
-        let range = bounds.range(at).intersect(&KeyRange { lo: request.lo.clone(), hi: request.hi.clone() });
+        let Some(own) = self.cache.current().range_of(request.relation, request.partition.id) else { return };
+        let range = own.intersect(&KeyRange { lo: request.lo.clone(), hi: request.hi.clone() });
         (request.lo, request.hi) = (range.lo, range.hi);
     }
 }

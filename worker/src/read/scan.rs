@@ -78,7 +78,7 @@ impl StorageScan {
         };
         let mut places = VecDeque::with_capacity(pieces.len());
         for piece in pieces {
-            self.core.check_scanned(&state, spec.storage, piece.partition, context.at)?;
+            self.core.check_scanned(&state, spec.storage, piece.partition, &context)?;
             let partition = piece.partition.id;
             let (lo, hi) = match index {
                 None => (piece.lo.clone(), piece.hi.clone()),

@@ -30,7 +30,9 @@ pub(crate) async fn sizes(core: &Arc<Core>, asked: Vec<(RelationId, PartitionId)
     let state = core.cache.current();
     let mut counts = Vec::new();
     for &(relation, partition) in &asked {
-        let Some(owned) = core.owned(&state, relation).into_iter().find(|p| p.id == partition) else { continue };
+        let Some(own) = state.partition(relation, partition).filter(|own| own.group == core.id) else { continue };
+        let Some(range) = state.range_of(relation, partition) else { continue };
+        let owned = OwnedPartition { id: partition, shard: own.shard, range };
         if core.sizes.claim(relation, partition, core.clock.monotonic()) {
             let core = Arc::clone(core);
             counts.push(common::tasks::spawn_blocking(move || count(&core, relation, &owned)));

@@ -8,7 +8,7 @@
 //!   vote whose coordinator is silent for [`IDLE_LIMIT`] is aborted.
 //! - The outcome is final when the log says so; the log takes the first decision.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -70,6 +70,8 @@ struct Possessions {
     /// Something of it is in the log.
     has_written: bool,
     participants: Vec<GroupId>,
+    /// The partitions that it has used, which stay in this group until it ends.
+    partitions: BTreeSet<PartitionId>,
 }
 
 /// One transaction here.
@@ -102,6 +104,7 @@ impl Participant {
             heard: now,
             has_written: false,
             participants: Vec::new(),
+            partitions: BTreeSet::new(),
         };
         Self {
             id,
@@ -162,6 +165,26 @@ impl Participant {
     /// Keeps locks until the end, or until the transaction goes back behind that stage; as all that is kept.
     pub(crate) fn keep(&self, stage: u32, held: Held) {
         self.possessions.lock().held.absorb_in(stage, held);
+    }
+
+    /// Notes that it uses partitions; answers those that it did not before.
+    pub(crate) fn add_partitions(&self, partitions: &[PartitionId]) -> Vec<PartitionId> {
+        let used = &mut self.possessions.lock().partitions;
+        partitions.iter().copied().filter(|partition| used.insert(*partition)).collect()
+    }
+
+    /// Takes back what [`Self::add_partitions`] has answered.
+    pub(crate) fn remove_partitions(&self, partitions: &[PartitionId]) {
+        self.possessions.lock().partitions.retain(|used| !partitions.contains(used));
+    }
+
+    pub(crate) fn uses(&self, partition: PartitionId) -> bool {
+        self.possessions.lock().partitions.contains(&partition)
+    }
+
+    /// Whether it may have been prepared before this term, which does not know its partitions.
+    pub(crate) fn is_recovered(&self) -> bool {
+        matches!(self.phase(), Phase::Prepared(_) | Phase::Busy) && self.possessions.lock().partitions.is_empty()
     }
 
     /// Works on the list of the locks that it has asked for by name.

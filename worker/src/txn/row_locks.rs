@@ -37,6 +37,7 @@ impl Core {
         participant.refuse_late(request.stage)?;
         let mut held = Held::new(&self.locks, Owner::Transaction(request.transaction));
         let taking = async {
+            self.use_partitions(held.owner(), &[request.partition.id]).await?;
             if purpose == Purpose::Write {
                 self.admit_writer(&participant, &request, &mut held).await?;
             }

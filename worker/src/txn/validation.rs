@@ -45,6 +45,7 @@ use storage::{ScanEnd, ScanRange};
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
 use crate::index::entries::{stored_key, with_prefix};
+use crate::locks::Owner;
 use crate::read::read;
 use crate::txn::validator::{Entered, Footprint, KeySets, Reads};
 
@@ -53,6 +54,8 @@ impl Core {
     pub(crate) async fn validate(self: &Arc<Self>, id: TransactionId, validation: Validation, writes: KeySets) -> Result<Entered> {
         let snapshot = validation.snapshot;
         self.refuse_old(snapshot)?;
+        let partitions: Vec<_> = validation.reads.iter().map(|part| part.partition.id).collect();
+        self.use_partitions(Owner::Transaction(id), &partitions).await?;
         let (core, asked) = (Arc::clone(self), validation);
         let (reads, validation) = read(false, move || Ok((core.read_keys(&asked)?, asked))).await?;
         let entered = self.validator.enter(id, Footprint { reads: Reads::Keys(reads.clone()), writes }).await?;

@@ -91,6 +91,10 @@ pub(crate) async fn plan(
     held: &mut Held,
     wait: LockWait,
 ) -> Result<Planned> {
+    for (part, first) in parts.iter().filter_map(|part| Some((part, part.writes.first()?))) {
+        let bytes = part.writes.iter().map(|write| write.key.len() + write.row.as_ref().map_or(0, Bytes::len)).sum::<usize>();
+        core.activity.count(core.clock.as_ref(), (part.relation, part.partition.id), &first.key, bytes as u64);
+    }
     let mut keys: Vec<(LockKey, LockMode)> =
         parts.iter().flat_map(|p| p.writes.iter().map(|w| (LockKey::row(p.relation, w.key.clone()), mode_of(w)))).collect();
     let rows = keys.len();

@@ -8,10 +8,12 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use schema::names::folded;
 use schema::settings::parse_bool;
+use schema::storage_parameters::OF_POLICIES;
 use sqlparser::ast::{Expr, Ident};
 use syntax::rewrite::create_view::CHECK_OPTION;
 use syntax::statement::alter_table::{StorageHint, TableAction};
 
+use crate::definition::partition_policy::can_be_set;
 use crate::definition::storage_parameters::option_value;
 use crate::lookup::columns::column_index;
 use crate::lookup::relations::unsupported_action;
@@ -75,7 +77,7 @@ const PLACEMENT: [&str; 10] = [
 /// Checks a [`TableAction::Options`] or a [`TableAction::Storage`] of a table.
 pub(crate) fn check_table(state: &CatalogState, table: &Table, action: &TableAction) -> Result<(), Report> {
     match action {
-        TableAction::Options(options) => check_parameters(options, |name| {
+        TableAction::Options(options) => check_parameters(options, can_be_set, |name| {
             let name = name.strip_prefix("toast.").unwrap_or(name);
             OF_TABLES.contains(&name) || name.strip_prefix("autovacuum_").is_some_and(|rest| OF_AUTOVACUUM.contains(&rest))
         }),
@@ -98,7 +100,7 @@ pub(crate) fn check_table(state: &CatalogState, table: &Table, action: &TableAct
 /// The same of an index.
 pub(crate) fn check_index(name: &str, action: &TableAction) -> Result<(), Report> {
     match action {
-        TableAction::Options(options) => check_parameters(options, |name| OF_INDEXES.contains(&name)),
+        TableAction::Options(options) => check_parameters(options, |name| OF_POLICIES.contains(&name), |name| OF_INDEXES.contains(&name)),
         TableAction::Storage { hint: StorageHint::Tablespace(name), .. } => check_tablespace(name),
         TableAction::Storage { hint: StorageHint::Statistics(target), .. } => check_statistics(*target),
         other => Err(unsupported_action(other, name, "indexes")),
@@ -170,9 +172,17 @@ fn check_tablespace(name: &Ident) -> Result<(), Report> {
 }
 
 /// Checks SET ( … ) and RESET ( … ); the latter has no values, and takes any name.
-fn check_parameters(options: &[(Ident, Option<Expr>)], is_known: impl Fn(&str) -> bool) -> Result<(), Report> {
+/// Those that `has_effect` names are checked where they take it.
+fn check_parameters(
+    options: &[(Ident, Option<Expr>)],
+    has_effect: impl Fn(&str) -> bool,
+    is_known: impl Fn(&str) -> bool,
+) -> Result<(), Report> {
     for (name, value) in options {
         let name = folded(name);
+        if has_effect(&name) && (value.is_some() || OF_POLICIES.contains(&name.as_str())) {
+            continue;
+        }
         if PLACEMENT.contains(&name.as_str()) {
             return Err(Report::unsupported(format!("changing the parameter \"{name}\"")));
         }

@@ -28,12 +28,12 @@ pub(super) fn invalid_choice(name: &str, value: &str, valid: [&str; 2]) -> Repor
 }
 
 /// The lower bounds of a hashed relation's partitions.
-pub(super) fn hash_lowers(partitions: u32) -> Vec<Bytes> {
+pub(crate) fn hash_lowers(partitions: u32) -> Vec<Bytes> {
     std::iter::once(Bytes::new()).chain(hash_split_points(partitions)).collect()
 }
 
 /// The lower bounds of a relation that is cut at values. `names` are those of the key's columns.
-pub(super) fn range_lowers(
+pub(crate) fn range_lowers(
     key: &KeySchema,
     names: &[String],
     splits: &[Vec<SplitValue>],
@@ -74,7 +74,7 @@ pub(super) fn range_lowers(
 }
 
 /// The attnums of a clause's columns.
-pub(super) fn partition_columns(columns: &[Column], names: &[String]) -> Result<Vec<i16>, Report> {
+pub(crate) fn partition_columns(columns: &[Column], names: &[String]) -> Result<Vec<i16>, Report> {
     let find = |name: &String| {
         columns
             .iter()

@@ -6,16 +6,17 @@ use catalog::objects::{Maintenance, PartitionMethod, PartitionPolicy, Table};
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use partition::hash::buckets_to_grow;
 use schema::storage_parameters::colocation::ColocationGroups;
 use schema::storage_parameters::{
-    BUCKETS, COLOCATE_WITH, COLOCATION_GROUP, IndexShape, KEY_COLUMNS, MAINTENANCE, OF_INDEXES, PARTITION_BY, PARTITIONS, POLICY,
+    BUCKETS, COLOCATE_WITH, COLOCATION_GROUP, IndexShape, KEY_COLUMNS, MAINTENANCE, OF_INDEXES, OF_POLICIES, PARTITION_BY, PARTITIONS,
     Parameter, SCOPE, SPLIT_AT, value,
 };
 use sqlparser::ast::{CreateTableOptions, Expr, Ident, ObjectName, SqlOption};
 use syntax::statement::partition_clause::{Method, PartitionClause};
 
-use crate::definition::split_points;
 use crate::definition::table_builder::PartitionOptions;
+use crate::definition::{partition_policy, split_points};
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::missing_relation;
 
@@ -58,25 +59,18 @@ pub(crate) fn partition_options<'a>(
     clause: Option<&'a PartitionClause>,
     around: &DdlContext,
 ) -> Result<PartitionOptions<'a>, Report> {
-    let mut wish = PartitionOptions { clause, ..PartitionOptions::default() };
+    let mut wish = PartitionOptions { clause, policy: partition_policy::given(parameters)?, ..PartitionOptions::default() };
     for (name, value) in parameters {
         match name.as_str() {
             PARTITIONS => wish.partitions = Some(split_points::count(name, value)?),
             BUCKETS => wish.buckets = Some(split_points::count(name, value)?),
-            POLICY => {
-                wish.policy = Some(match value.as_str() {
-                    "fixed" => PartitionPolicy::Fixed,
-                    "dynamic" => PartitionPolicy::Dynamic,
-                    _ => return Err(split_points::invalid_choice(name, value, ["fixed", "dynamic"])),
-                });
-            }
             KEY_COLUMNS => {
                 wish.key_columns =
                     syntax::statement::partition_clause::parse_columns(value).map_err(|cause| invalid_value(name, value, cause))?;
             }
             COLOCATE_WITH => wish.colocate_with = Some(partner(value, around)?),
             PARTITION_BY | SPLIT_AT | COLOCATION_GROUP => {}
-            known if is_ignored(known) => {}
+            known if is_ignored(known) || OF_POLICIES.contains(&known) => {}
             other => {
                 let report = invalid(format!("unrecognized parameter \"{other}\""));
                 return Err(match clause {
@@ -99,6 +93,14 @@ pub(crate) fn partition_options<'a>(
         wish.colocate_with = ColocationGroups::of(&around.state).member(group).and_then(|member| around.state.table(member));
     }
     refuse_contradictions(&wish, &around.state)?;
+    if wish.colocate_with.is_none() && clause.is_none_or(|clause| clause.method == Method::Hash) {
+        let whole = |count: &u32| wish.buckets.is_none_or(|buckets| buckets.is_multiple_of(*count));
+        wish.partitions = wish.partitions.or(partition_policy::first_partitions(wish.policy, &around.state).filter(whole));
+        let grows = wish.policy.is_some_and(|policy| policy != PartitionPolicy::Fixed) && value(parameters, COLOCATION_GROUP).is_none();
+        if grows && (clause.is_some() || wish.partitions.is_some()) {
+            wish.buckets.get_or_insert(buckets_to_grow(wish.partitions.unwrap_or(1)));
+        }
+    }
     Ok(wish)
 }
 
@@ -180,7 +182,8 @@ pub(crate) fn index_placement(
         Some(other) => return Err(split_points::invalid_choice(MAINTENANCE, other, ["sync", "async"])),
     };
     let partitions = value(parameters, PARTITIONS).map(|text| split_points::count(PARTITIONS, text)).transpose()?;
-    if local && partitions.is_some() {
+    let policy = partition_policy::given(parameters)?;
+    if local && (partitions.is_some() || policy.is_some()) {
         let report = refused("a local index has the partitions of its table");
         return Err(report.with_hint("Use scope = global for an index with partitions of its own."));
     }
@@ -201,6 +204,7 @@ pub(crate) fn index_partitions_max(
     let of_table = state.partition_map(table.storage).map_or(1, |map| map.partitions.len());
     let given = value(parameters, PARTITIONS).map(|text| split_points::count(PARTITIONS, text)).transpose()?;
     let of_splits = clause(written, parameters)?.map_or(0, |clause| clause.splits.len() + 1);
+    let given = given.or(partition_policy::first_partitions(partition_policy::given(parameters)?, state));
     Ok(of_table.max(given.unwrap_or(0) as usize).max(of_splits))
 }
 

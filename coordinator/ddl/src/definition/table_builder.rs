@@ -17,13 +17,14 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::context::SessionSettings;
-use partition::hash::buckets_for;
+use partition::hash::{buckets_for, buckets_to_grow};
 use partition::key::{KeyColumn, KeySchema};
 use schema::storage_parameters::{IndexShape, colocation};
 use syntax::statement::partition_clause::{Method, PartitionClause};
 
 use crate::change::ids::Ids;
 use crate::definition::draft::{CheckDraft, TableDraft, UniqueDraft};
+use crate::definition::partition_policy;
 use crate::definition::split_points::{hash_lowers, partition_columns, range_lowers};
 use crate::definition::storage_parameters::index_placement;
 use crate::expression::defaults::check_generated;
@@ -106,7 +107,7 @@ impl<'a> TableBuilder<'a> {
                 let map = self.colocated_map(other, &partitioning, &lowers)?;
                 placement::colocate(&map, storage, self.ids.run(map.partitions.len())?)
             }
-            None if is_unpartitioned(&partitioning) => placement::place_at_home(self.state, storage, &lowers, self.ids.run(lowers.len())?)?,
+            None if partitioning.is_unasked() => placement::place_at_home(self.state, storage, &lowers, self.ids.run(lowers.len())?)?,
             None => placement::place(self.state, storage, &lowers, self.ids.run(lowers.len())?)?,
         };
         let mut table = Table {
@@ -352,8 +353,7 @@ impl<'a> TableBuilder<'a> {
             (IndexScope::Local, None)
         } else {
             let (partitioning, lowers) = self.index_partitioning(table, &draft, &key_columns)?;
-            let place =
-                if lowers.len() == 1 && is_unpartitioned(&table.partitioning) { placement::place_at_home } else { placement::place };
+            let place = if lowers.len() == 1 && table.partitioning.is_unasked() { placement::place_at_home } else { placement::place };
             let map = place(self.state, storage, &lowers, self.ids.run(lowers.len())?)?;
             (IndexScope::Global { partitioning, maintenance: draft.maintenance }, Some(map))
         };
@@ -386,7 +386,13 @@ impl<'a> TableBuilder<'a> {
     ) -> Result<(Partitioning, Vec<Bytes>), Report> {
         let attnums: Vec<i16> = draft.columns.iter().map(|c| c.attnum).collect();
         let count = self.state.partition_map(table.storage).map_or(1, |m| m.partitions.len());
-        let count = draft.partitions.unwrap_or_else(|| u32::try_from(count).unwrap_or(1));
+        let given = partition_policy::given(&draft.options)?;
+        let follows = draft.partitions.is_none() && table.partitioning.policy != PartitionPolicy::Fixed;
+        let policy = given.unwrap_or(if follows { PartitionPolicy::Dynamic } else { PartitionPolicy::Fixed });
+        let count =
+            draft.partitions.or(partition_policy::first_partitions(given, self.state)).unwrap_or_else(|| u32::try_from(count).unwrap_or(1));
+        let hash_buckets =
+            if given.is_some_and(|given| given != PartitionPolicy::Fixed) { buckets_to_grow(count) } else { buckets_for(count) };
         let (method, hashed) = match draft.clause {
             Some(clause) if clause.method == Method::Range => (PartitionMethod::Range, 0),
             Some(clause) => {
@@ -398,19 +404,14 @@ impl<'a> TableBuilder<'a> {
             }
             None => (PartitionMethod::Hash, attnums.len()),
         };
-        let key = KeySchema { columns: columns.to_vec(), hash_columns: hashed, hash_buckets: buckets_for(count) };
+        let key = KeySchema { columns: columns.to_vec(), hash_columns: hashed, hash_buckets };
         let lowers = match draft.clause {
             Some(clause) if method == PartitionMethod::Range => range_lowers(&key, &clause.columns, &clause.splits, self.settings)?,
             _ => hash_lowers(count),
         };
         let partition_columns = if hashed > 0 { attnums[..hashed].to_vec() } else { attnums.clone() };
-        Ok((Partitioning { method, policy: PartitionPolicy::Fixed, columns: partition_columns, key_columns: attnums, key }, lowers))
+        Ok((Partitioning { method, policy, columns: partition_columns, key_columns: attnums, key }, lowers))
     }
-}
-
-/// Whether a table was made without any wish about its partitions.
-fn is_unpartitioned(partitioning: &Partitioning) -> bool {
-    partitioning.policy == PartitionPolicy::Dynamic && partitioning.key.hash_buckets == 1
 }
 
 /// How a relation is partitioned, in words.

@@ -9,6 +9,7 @@ use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::names::{folded, split_name};
+use schema::storage_parameters::OF_POLICIES;
 use sqlparser::ast::{AlterColumnOperation, AlterTableOperation, TableConstraint};
 use syntax::rewrite::domain::domain_name;
 use syntax::statement::alter_table::{AlterTable, TableAction};
@@ -23,7 +24,7 @@ use crate::index::partition_indexes;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::{key_constraint, skipped_relation, unsupported_action, wrong_kind};
 use crate::role::{owners, roles};
-use crate::table::alter_children;
+use crate::table::{alter_children, repartition};
 use crate::user_type::domains;
 use crate::view::views;
 
@@ -62,11 +63,7 @@ async fn change(session: &mut SessionState, alter: &AlterTable) -> Result<(), Re
     }
     if around.index(name)?.is_some() || key_constraint(&around, name)?.is_some() {
         must_be(&[ObjectKind::Table, ObjectKind::Index])?;
-        return alter.actions.iter().try_for_each(|action| match action {
-            TableAction::AttachPartition { partition, bound: None } => partition_indexes::attach(&around, name, partition),
-            TableAction::Options(_) | TableAction::Storage { .. } => ignored_options::check_index(&bare, action),
-            other => Err(unsupported_action(other, &bare, "indexes")),
-        });
+        return of_index(session, alter, &bare).await;
     }
     if around.sequence(name)?.is_some() {
         must_be(&[ObjectKind::Table, ObjectKind::Sequence])?;
@@ -86,6 +83,27 @@ async fn change(session: &mut SessionState, alter: &AlterTable) -> Result<(), Re
     Ok(())
 }
 
+async fn of_index(session: &mut SessionState, alter: &AlterTable, bare: &str) -> Result<(), Report> {
+    for action in &alter.actions {
+        let around = DdlContext::of(session);
+        match action {
+            TableAction::AttachPartition { partition, bound: None } => partition_indexes::attach(&around, &alter.name, partition)?,
+            TableAction::Options(_) | TableAction::Storage { .. } => ignored_options::check_index(bare, action)?,
+            other => return Err(unsupported_action(other, bare, "indexes")),
+        }
+        if let TableAction::Options(options) = action
+            && options.iter().any(|(name, _)| OF_POLICIES.contains(&folded(name).as_str()))
+        {
+            let gone = || Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{bare}\" has no partitions of its own"));
+            let found = around.index(&alter.name)?.ok_or_else(gone)?;
+            locked(session, found.table).await?;
+            let index = session.state().index(found.oid).ok_or_else(gone)?;
+            repartition::set_of_index(session, &index, options).await?;
+        }
+    }
+    Ok(())
+}
+
 async fn of_table(session: &mut SessionState, alter: &AlterTable, table: &Arc<Table>) -> Result<(), Report> {
     let mut actions: Vec<&TableAction> = alter.actions.iter().collect();
     actions.sort_by_key(|action| pass(action));
@@ -96,9 +114,16 @@ async fn of_table(session: &mut SessionState, alter: &AlterTable, table: &Arc<Ta
     if !actions.iter().all(renames) {
         refuse_pending(session, table, "ALTER TABLE")?;
     }
-    locked(session, table.oid).await?;
+    let table = locked(session, table.oid).await?;
     for action in actions {
+        if let TableAction::PartitionBy { clause, options } = action {
+            return repartition::partition_by(session, &table, clause, options).await;
+        }
         alter_children::action(session, table.oid, action, alter.only).await?;
+        if let TableAction::Options(options) = action {
+            let table = locked(session, table.oid).await?;
+            repartition::set(session, &table, options).await?;
+        }
     }
     Ok(())
 }
@@ -112,7 +137,7 @@ fn refuse_by_kind(table: &Table, action: &TableAction) -> Result<(), Report> {
     let is_kept = match action {
         TableAction::Plain(operation) => matches!(operation.as_ref(), AlterTableOperation::RenameColumn { .. }),
         TableAction::Storage { words, .. } => !matches!(*words, "SET LOGGED" | "SET UNLOGGED" | "SET WITHOUT OIDS"),
-        TableAction::OwnerTo(_) | TableAction::Options(_) => true,
+        TableAction::OwnerTo(_) | TableAction::Options(_) | TableAction::PartitionBy { .. } => true,
         _ => false,
     };
     if table.materialized.is_some() && !is_kept {

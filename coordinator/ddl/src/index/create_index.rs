@@ -245,20 +245,39 @@ pub(crate) async fn build(session: &mut SessionState, version: CatalogVersion, i
     if session.schema_changes.is_some() {
         // A failure ends the transaction, and the index with it.
         own_entries(session, version, index).await?;
-        return set_ready(session, index).await;
+        return set_ready(session, index, None).await.map(drop);
     }
-    match entries(session, version, index).await {
-        Ok(()) => set_ready(session, index).await,
-        Err(error) => {
-            let state = session.state();
-            if state.index(index).is_some()
-                && let Err(second) = session.coordinator.propose(state.version(), &[Change::DropIndex(index)]).await
-            {
+    for _ in 0..ATTEMPTS_MAX {
+        let state = session.state();
+        let before = partitions(&state, index);
+        let Err(error) = entries(session, version.max(state.version()), index).await else {
+            if set_ready(session, index, Some(&before)).await? {
+                return Ok(());
+            }
+            continue;
+        };
+        // Without the catalog, the first error is the one to report.
+        _ = session.coordinator.catch_up().await;
+        let state = session.state();
+        if state.index(index).is_some() {
+            if partitions(&state, index) != before {
+                continue;
+            }
+            if let Err(second) = session.coordinator.propose(state.version(), &[Change::DropIndex(index)]).await {
                 tracing::warn!(error = %second, "an index that could not be built could not be dropped");
             }
-            Err(error)
         }
+        return Err(error);
     }
+    Err(too_many_attempts())
+}
+
+/// The partitions of an index and of its table. A move, a split and a merge change them.
+fn partitions(state: &CatalogState, oid: Oid) -> Vec<PartitionId> {
+    let Some(index) = state.index(oid) else { return Vec::new() };
+    let relations = state.table(index.table).map(|table| table.storage).into_iter().chain([index.storage]);
+    let maps: Vec<_> = relations.filter_map(|relation| state.partition_map(relation)).collect();
+    maps.iter().flat_map(|map| &map.partitions).map(|partition| partition.id).collect()
 }
 
 /// Makes the entries of an index that the open transaction has made, while nobody else writes to the table.
@@ -284,16 +303,20 @@ async fn own_entries(session: &mut SessionState, version: CatalogVersion, oid: O
     }
 }
 
-async fn set_ready(session: &SessionState, oid: Oid) -> Result<(), Report> {
+/// Answers false, and changes nothing, if the entries were made in other [`partitions`] than there are now.
+async fn set_ready(session: &SessionState, oid: Oid, built_in: Option<&[PartitionId]>) -> Result<bool, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let state = session.state();
         let Some(index) = state.index(oid) else { return Err(Report::internal("the index has gone while it was built")) };
+        if built_in.is_some_and(|built_in| built_in != partitions(&state, oid)) {
+            return Ok(false);
+        }
         let ready = Index { state: IndexState::Ready, ..Index::clone(&index) };
         let table = state.table(index.table).ok_or_else(|| Report::internal("the table of the new index has gone"))?;
         // Older snapshots must not read through the index.
         let changes = [Change::AlterIndex(ready), Change::PutPartitionMap(with_next_epochs(&state, &table)?)];
         if propose(session, state.version(), &changes).await?.is_some() {
-            return Ok(());
+            return Ok(true);
         }
     }
     Err(too_many_attempts())

@@ -139,9 +139,6 @@ pub(super) async fn set_type(
             Report::new(SqlState::DATATYPE_MISMATCH, format!("default for column \"{name}\" cannot be cast automatically to type {ty}"))
         })?;
     }
-    if table.partitioning.method == PartitionMethod::Range && table.partitioning.columns.contains(&column.attnum) {
-        return Err(Report::unsupported("another type of a column by which a table is cut"));
-    }
     let (from, changed) = (column.ty, column.attnum);
     check_foreign_keys(session, &table, at, ty, using.is_some().then_some(value.as_str())).await?;
     rewrite(session, oid, |_, old| {

@@ -73,9 +73,11 @@ pub(crate) async fn action(session: &mut SessionState, table: Oid, action: &Tabl
             let message = format!("rule \"{}\" for relation \"{table}\" does not exist", folded(name));
             Err(Report::new(SqlState::UNDEFINED_OBJECT, message))
         }
-        other @ (TableAction::Rename(_) | TableAction::SetSchema(_) | TableAction::ForeignOptions(_)) => {
-            Err(Report::internal(format!("{} is no action beside others", other.words())))
-        }
+        other @ (TableAction::Rename(_)
+        | TableAction::SetSchema(_)
+        | TableAction::Cut { .. }
+        | TableAction::PartitionBy { .. }
+        | TableAction::ForeignOptions(_)) => Err(Report::internal(format!("{} is no action beside others", other.words()))),
     }
 }
 

@@ -6,11 +6,13 @@
 
 use std::sync::Arc;
 
-use catalog::objects::{Column, Enforcement, Index, IndexScope, IndexState, PartitionMap, Table};
+use bytes::Bytes;
+use catalog::objects::{Column, Enforcement, Index, IndexScope, IndexState, Partition, PartitionMap, Table};
 use catalog::placement;
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use catalog::state::pending::own_name;
+use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -18,7 +20,9 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::session::definer::prepare_as_server;
 use partition::key::{KeyColumn, KeySchema};
+use types::format_settings::FormatSettings;
 use types::text::quoting::quote_ident;
+use types::value::{text_input, text_output};
 
 use crate::change::ids::Ids;
 use crate::change::proposal::propose_now;
@@ -55,10 +59,20 @@ pub(crate) async fn rewrite(
     oid: Oid,
     plan: impl FnOnce(&Arc<CatalogState>, &Table) -> Result<Rewrite, Report>,
 ) -> Result<u64, Report> {
+    rewrite_into(session, oid, None, plan).await
+}
+
+/// The same, with the bounds and groups of another map in place of the table's own.
+pub(crate) async fn rewrite_into(
+    session: &mut SessionState,
+    oid: Oid,
+    layout: Option<&PartitionMap>,
+    plan: impl FnOnce(&Arc<CatalogState>, &Table) -> Result<Rewrite, Report>,
+) -> Result<u64, Report> {
     let old = locked(session, oid).await?;
     let state = session.state();
     let rewrite = plan(&state, &old)?;
-    let hidden = hidden(session, &state, &old, &rewrite).await?;
+    let hidden = hidden(session, &state, &old, &rewrite, layout).await?;
     let mut changes = vec![Change::CreateTable(Table { indexes: Vec::new(), ..hidden.table.clone() })];
     changes.extend(hidden.indexes.iter().map(|(_, index)| Change::CreateIndex(index.clone())));
     changes.extend(hidden.maps.iter().cloned().map(Change::PutPartitionMap));
@@ -68,9 +82,16 @@ pub(crate) async fn rewrite(
     Ok(count)
 }
 
-async fn hidden(session: &SessionState, state: &CatalogState, old: &Table, rewrite: &Rewrite) -> Result<Hidden, Report> {
+async fn hidden(
+    session: &SessionState,
+    state: &CatalogState,
+    old: &Table,
+    rewrite: &Rewrite,
+    layout: Option<&PartitionMap>,
+) -> Result<Hidden, Report> {
     let no_map = || Report::internal("a table has no partition map");
     let map = state.partition_map(old.storage).ok_or_else(no_map)?;
+    let map = layout.cloned().unwrap_or_else(|| recut(&map, &old.partitioning.key, &rewrite.table.partitioning.key));
     let kept: Vec<Arc<Index>> = state.indexes_of(old).filter(|i| !rewrite.dropped.contains(&i.oid)).cloned().collect();
     let parts: usize = kept.iter().map(|i| 2 + state.partition_map(i.storage).map_or(0, |m| m.partitions.len())).sum();
     let mut ids = Ids::take(session, 2 + map.partitions.len() + parts).await?;
@@ -100,7 +121,10 @@ async fn hidden(session: &SessionState, state: &CatalogState, old: &Table, rewri
         new.table = oid;
         new.name = format!("{name} {at}");
         new.state = IndexState::Ready;
-        if let Some(map) = state.partition_map(index.storage) {
+        if let (Some(map), IndexScope::Global { partitioning: before, .. }, IndexScope::Global { partitioning: after, .. }) =
+            (state.partition_map(index.storage), &index.scope, &new.scope)
+        {
+            let map = recut(&map, &before.key, &after.key);
             maps.push(placement::colocate(&map, new.storage, ids.run(map.partitions.len())?));
         }
         for unique in &mut table.uniques {
@@ -111,6 +135,30 @@ async fn hidden(session: &SessionState, state: &CatalogState, old: &Table, rewri
         indexes.push((index, new));
     }
     Ok(Hidden { table, indexes, maps })
+}
+
+/// A map for keys of other types. A bound keeps its values where the new types have them, and goes where they have not. Nor can a bound inside a hash
+/// bucket stay, since its values hash differently.
+fn recut(map: &PartitionMap, old: &KeySchema, new: &KeySchema) -> PartitionMap {
+    let format = FormatSettings::default();
+    let converted = |lower: &Bytes| {
+        let (values, _) = old.decode(lower);
+        if values.is_empty() || (old.hash_columns == new.hash_columns && old.columns.get(..values.len()) == new.columns.get(..values.len()))
+        {
+            return Some(lower.clone());
+        }
+        let cast = |((value, from), to): ((&Datum, &KeyColumn), &KeyColumn)| match value {
+            Datum::Null => Some(Datum::Null),
+            value => text_input::parse(&text_output::to_text(value, from.ty, &format), to.ty, &format).ok(),
+        };
+        let values: Vec<Datum> = values.iter().zip(&old.columns).zip(&new.columns).map(cast).collect::<Option<_>>()?;
+        new.key(&values).ok().filter(|_| new.hash_columns == 0).map(Bytes::from)
+    };
+    let mut partitions: Vec<_> =
+        map.partitions.iter().filter_map(|p| Some(Partition { lower: converted(&p.lower)?, ..p.clone() })).collect();
+    partitions.sort_by(|one, other| one.lower.cmp(&other.lower));
+    partitions.dedup_by(|one, other| one.lower == other.lower);
+    PartitionMap { partitions, ..*map }
 }
 
 /// The index over columns of these types.

@@ -18,6 +18,7 @@ use sqlparser::ast::{Lock, LockTableMode};
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
 use crate::session::SessionState;
+use crate::stale_map::{STALE_ATTEMPTS, is_stale};
 
 /// Runs it.
 pub async fn execute(session: &mut SessionState, prepared: &Prepared, lock: &Lock) -> Result<StatementResult, Report> {
@@ -95,17 +96,39 @@ pub async fn lock_table(session: &mut SessionState, state: &CatalogState, table:
 /// catalog when it returns, and removes the rows then.
 pub async fn lock_to_drop(session: &mut SessionState, state: &CatalogState, table: &Table) -> Result<(), Report> {
     let wanted = Wanted { mode: LockMode::AccessExclusive, stops_readers: false, wait: session.lock_wait() };
-    for group in owners(state, table)?.into_iter().filter(|group| state.is_live(*group)) {
-        ask(session, group, state.version(), table.storage, wanted).await?;
-    }
-    Ok(())
+    lock_following(session, state, table, wanted, CatalogState::is_live).await
 }
 
 async fn lock_at_owners(session: &mut SessionState, state: &CatalogState, table: &Table, wanted: Wanted) -> Result<(), Report> {
-    for group in owners(state, table)? {
-        ask(session, group, state.version(), table.storage, wanted).await?;
+    lock_following(session, state, table, wanted, |_, _| true).await
+}
+
+/// Locks at those owners that `is_asked` names, and again with a newer map when a partition has moved. None leaves a group where the table is locked.
+async fn lock_following(
+    session: &mut SessionState,
+    state: &CatalogState,
+    table: &Table,
+    wanted: Wanted,
+    is_asked: fn(&CatalogState, GroupId) -> bool,
+) -> Result<(), Report> {
+    let (mut newer, mut attempts) = (None::<Arc<CatalogState>>, 1..STALE_ATTEMPTS);
+    loop {
+        let state = newer.as_deref().unwrap_or(state);
+        let mut locked = Ok(());
+        for group in owners(state, table)?.into_iter().filter(|group| is_asked(state, *group)) {
+            if locked.is_ok() {
+                locked = ask(session, group, state.version(), table.storage, wanted).await;
+            }
+        }
+        if !locked.as_ref().is_err_and(is_stale) || attempts.next().is_none() {
+            return locked;
+        }
+        session.coordinator.catch_up().await?;
+        match session.state() {
+            state if state.partition_map(table.storage).is_some() => newer = Some(state),
+            _ => return locked,
+        }
     }
-    Ok(())
 }
 
 fn owners(state: &CatalogState, table: &Table) -> Result<BTreeSet<GroupId>, Report> {

@@ -39,6 +39,9 @@ pub(crate) async fn execute(
         Footprint::NoRows => context_at(session, &prepared.view, None, session.reading(prepared.view.state().version(), ReadAt::Newest)),
         Footprint::Reads | Footprint::Other => statement_context(session, &prepared.view).await?,
     };
+    if context.kept.is_some() && !context.read.may_follow {
+        session.coordinator.require_routes(prepared.view.state().version()).await?;
+    }
     let optimised = match prepared.optimised.get() {
         Some(plan) => plan.clone(),
         None => {

@@ -149,6 +149,7 @@ impl RowWriter {
             }
         };
         session.statement.row_events.append(&mut self.writes.take_events());
+        let version = transaction.follow_moves(version, &mut self.writes, wait).await?;
         self.in_flight = Some(transaction.begin_write(version, &mut self.writes, wait));
         foreign_keys::check::look_early(session).await
     }

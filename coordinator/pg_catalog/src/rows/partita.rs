@@ -1,7 +1,8 @@
-//! The views of the schema `partita`: nodes, replicas, health, partitions, index lag, open schema changes and lock waits.
+//! The views of the schema `partita`: nodes, replicas, health, partitions, plans, index lag, open schema changes and lock waits.
 
 mod cluster;
 mod lock_waits;
+mod plans;
 mod replicas;
 
 use common::datum::Datum;
@@ -16,6 +17,8 @@ pub(crate) fn source(name: &str) -> RowSource {
         "workers" => RowSource::Asked(cluster::workers),
         "replicas" => RowSource::Asked(replicas::replicas),
         "health" => RowSource::Asked(replicas::problems),
+        "rebalance_plans" => RowSource::Computed(plans::plans),
+        "rebalance_steps" => RowSource::Computed(plans::steps),
         "index_lag" => RowSource::Asked(cluster::index_lag),
         "coordinators" => RowSource::Computed(cluster::coordinators),
         "open_schema_changes" => RowSource::Computed(cluster::open_schema_changes),

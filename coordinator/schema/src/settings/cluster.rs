@@ -1,6 +1,7 @@
 //! The settings of the whole cluster. The catalog keeps them, ALTER SYSTEM changes them, and sessions only show them.
 
-use catalog::objects::ClusterSettings;
+use catalog::objects::{ClusterSettings, RebalanceMode};
+use catalog::rebalance::policies::parse_size;
 use common::error::Report;
 use types::format_settings::FormatSettings;
 
@@ -11,10 +12,14 @@ use super::values::{check, invalid, parse_duration, print_integer};
 const REPLICAS: &str = "partita.replicas";
 const PREFERRED_ZONE: &str = "partita.preferred_zone";
 const DEAD_AFTER: &str = "partita.dead_after";
+const REBALANCE: &str = "partita.rebalance";
+const REBALANCE_RATE: &str = "partita.rebalance_rate";
+const MODES: [(&str, RebalanceMode); 3] =
+    [("approve", RebalanceMode::Approve), ("auto", RebalanceMode::Auto), ("manual", RebalanceMode::Manual)];
 
 /// Whether the setting with this listed name is one of the cluster's.
 pub(super) fn has(name: &str) -> bool {
-    matches!(name, REPLICAS | PREFERRED_ZONE | DEAD_AFTER)
+    matches!(name, REPLICAS | PREFERRED_ZONE | DEAD_AFTER | REBALANCE | REBALANCE_RATE)
 }
 
 /// What SHOW prints for the setting with this listed name, if it is one of the cluster's.
@@ -23,6 +28,8 @@ pub(super) fn shown(cluster: &ClusterSettings, name: &str) -> Option<String> {
         REPLICAS => Some(cluster.replicas.to_string()),
         PREFERRED_ZONE => Some(cluster.preferred_zone.clone()),
         DEAD_AFTER => Some(print_integer(i64::try_from(cluster.dead_after_ms).unwrap_or(i64::MAX), "ms")),
+        REBALANCE => MODES.iter().find(|(_, mode)| *mode == cluster.rebalance).map(|(word, _)| (*word).to_owned()),
+        REBALANCE_RATE => Some(print_integer(i64::try_from(cluster.rebalance_rate_kb).unwrap_or(i64::MAX), "kB")),
         _ => None,
     }
 }
@@ -35,6 +42,8 @@ pub fn changed(mut cluster: ClusterSettings, name: &str, value: Option<&str>) ->
         REPLICAS => cluster.replicas = value.parse().map_err(|_| invalid(name, &value))?,
         PREFERRED_ZONE => cluster.preferred_zone = value,
         DEAD_AFTER => cluster.dead_after_ms = parse_duration(&value).ok_or_else(|| invalid(name, &value))?,
+        REBALANCE => cluster.rebalance = MODES.iter().find(|(word, _)| *word == value).ok_or_else(|| invalid(name, &value))?.1,
+        REBALANCE_RATE => cluster.rebalance_rate_kb = parse_size(&value).ok_or_else(|| invalid(name, &value))? >> 10,
         other => {
             let report = Report::unsupported(format!("ALTER SYSTEM for parameter \"{other}\""));
             return Err(report.with_hint("Use ALTER DATABASE ... SET or ALTER ROLE ... SET."));
@@ -51,8 +60,15 @@ mod tests {
     fn the_registry_agrees_with_the_catalog() {
         let reset = |cluster, name| changed(cluster, name, None).unwrap();
         let new = ClusterSettings { replicas: ClusterSettings::REPLICAS, ..ClusterSettings::default() };
-        let other = ClusterSettings { replicas: 5, preferred_zone: "a".to_owned(), dead_after_ms: 1, revision: 0 };
-        assert_eq!([REPLICAS, PREFERRED_ZONE, DEAD_AFTER].into_iter().fold(other, reset), new);
+        let other = ClusterSettings {
+            replicas: 5,
+            preferred_zone: "a".to_owned(),
+            dead_after_ms: 1,
+            rebalance: RebalanceMode::Auto,
+            rebalance_rate_kb: 0,
+            revision: 0,
+        };
+        assert_eq!([REPLICAS, PREFERRED_ZONE, DEAD_AFTER, REBALANCE, REBALANCE_RATE].into_iter().fold(other, reset), new);
         let accepts = |count: u32| changed(new.clone(), REPLICAS, Some(&count.to_string())).is_ok();
         assert!(accepts(ClusterSettings::REPLICAS_MAX) && !accepts(ClusterSettings::REPLICAS_MAX + 1));
     }

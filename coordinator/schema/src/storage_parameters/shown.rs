@@ -8,14 +8,14 @@ use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::RelationId;
 use common::types::{Scalar, SqlType};
-use partition::hash::buckets_for;
+use partition::hash::{buckets_for, buckets_to_grow};
 use types::format_settings::FormatSettings;
 use types::text::quoting::quote_ident;
 
 use super::colocation::ColocationGroups;
 use crate::storage_parameters::{
-    BUCKETS, COLOCATION_GROUP, IndexShape, KEY_COLUMNS, MAINTENANCE, OF_INDEXES, OF_TABLES, PARTITION_BY, PARTITIONS, POLICY, Parameter,
-    SCOPE, SPLIT_AT, value,
+    BUCKETS, COLOCATION_GROUP, IndexShape, KEY_COLUMNS, MAINTENANCE, OF_INDEXES, OF_TABLES, PARTITION_BY, PARTITIONS, PARTITIONS_PER_NODE,
+    POLICY, Parameter, SCOPE, SPLIT_AT, SPLIT_SIZE, value,
 };
 
 type Derived = Vec<(&'static str, String)>;
@@ -35,10 +35,11 @@ pub fn of_table(state: &CatalogState, groups: &ColocationGroups, table: &Table) 
         Vec::new()
     } else if group.is_none() && has_default_layout(table) {
         let is_fixed = table.partitioning.policy != PartitionPolicy::Dynamic;
-        (is_fixed || value(&table.options, POLICY).is_some()).then(|| policy(table)).into_iter().collect()
+        (is_fixed || value(&table.options, POLICY).is_some()).then(|| policy(&table.partitioning)).into_iter().collect()
     } else {
-        layout(state, table)
+        layout(state, table, group.is_some())
     };
+    derived.extend(of_policy(&table.partitioning, &table.options));
     derived.extend(group.map(|group| (COLOCATION_GROUP, group.to_owned())));
     merged(&table.options, &OF_TABLES, derived)
 }
@@ -59,7 +60,7 @@ fn has_default_layout(table: &Table) -> bool {
         && (table.partition_key.is_none() || table.is_divided())
 }
 
-fn layout(state: &CatalogState, table: &Table) -> Derived {
+fn layout(state: &CatalogState, table: &Table, is_colocated: bool) -> Derived {
     let partitioning = &table.partitioning;
     let mut derived: Derived = key_text(table, partitioning).map(|key| (PARTITION_BY, key)).into_iter().collect();
     let (count, (splits, width)) = (partition_count(state, table.storage), table_splits(state, table));
@@ -67,9 +68,14 @@ fn layout(state: &CatalogState, table: &Table) -> Derived {
     let is_declarable = table.partition_key.is_some();
     let needs_policy = partitioning.method == PartitionMethod::Range && splits.is_empty() && !is_declarable;
     if partitioning.method == PartitionMethod::Hash {
-        derived.extend((!is_declarable || count > 1).then(|| (PARTITIONS, count.to_string())));
         let buckets = partitioning.key.hash_buckets;
-        derived.extend((buckets != buckets_for(count)).then(|| (BUCKETS, buckets.to_string())));
+        // A new table has whole buckets, and as many in each partition.
+        let count = (1..=count).rev().find(|count| buckets.is_multiple_of(*count)).unwrap_or(1);
+        let usual = if partitioning.policy == PartitionPolicy::Fixed || is_colocated { buckets_for(count) } else { buckets_to_grow(count) };
+        if is_colocated || !matches!(partitioning.policy, PartitionPolicy::PerNode(_)) {
+            derived.extend((!is_declarable || count > 1).then(|| (PARTITIONS, count.to_string())));
+            derived.extend((buckets != usual).then(|| (BUCKETS, buckets.to_string())));
+        }
     }
     if !splits.is_empty() {
         derived.push((SPLIT_AT, splits.join(", ")));
@@ -77,18 +83,39 @@ fn layout(state: &CatalogState, table: &Table) -> Derived {
     if width > partitioning.columns.len() {
         derived.push((KEY_COLUMNS, names(table, &partitioning.key_columns[..width]).join(", ")));
     }
-    if needs_policy || partitioning.policy == PartitionPolicy::Dynamic || value(&table.options, POLICY).is_some() {
-        derived.push(policy(table));
+    if needs_policy || partitioning.policy != PartitionPolicy::Fixed || value(&table.options, POLICY).is_some() {
+        derived.push(policy(partitioning));
     }
     derived
 }
 
-fn policy(table: &Table) -> (&'static str, String) {
-    (POLICY, if table.partitioning.policy == PartitionPolicy::Dynamic { "dynamic" } else { "fixed" }.to_owned())
+fn policy(partitioning: &Partitioning) -> (&'static str, String) {
+    let name = match partitioning.policy {
+        PartitionPolicy::Fixed => "fixed",
+        PartitionPolicy::Dynamic => "dynamic",
+        PartitionPolicy::PerNode(_) => "per_node",
+    };
+    (POLICY, name.to_owned())
+}
+
+/// The parameter that goes with a policy.
+fn of_policy(partitioning: &Partitioning, given: &[Parameter]) -> Option<(&'static str, String)> {
+    match partitioning.policy {
+        PartitionPolicy::Fixed => None,
+        PartitionPolicy::Dynamic => Some((SPLIT_SIZE, value(given, SPLIT_SIZE)?.to_owned())),
+        PartitionPolicy::PerNode(each) => Some((PARTITIONS_PER_NODE, each.to_string())),
+    }
 }
 
 /// The parameters of an index.
 pub fn of_index(state: &CatalogState, table: &Table, index: &Index) -> Vec<Parameter> {
+    // After a change of the table's key, the index of its primary key may be one that a new table would not have.
+    let key_columns = &table.partitioning.key_columns;
+    let is_whole_key = |columns: &[i16]| columns.len() == key_columns.len() && columns.iter().all(|attnum| key_columns.contains(attnum));
+    if index.unique && table.primary_key().is_some_and(|key| key.enforced_by == Enforcement::Index(index.oid) && is_whole_key(&key.columns))
+    {
+        return Vec::new();
+    }
     let is_given = |name: &str| value(&index.options, name).is_some();
     let can_be_local = shape(table, index).can_be_local(table);
     let mut derived = Derived::new();
@@ -104,9 +131,12 @@ pub fn of_index(state: &CatalogState, table: &Table, index: &Index) -> Vec<Param
             let (splits, _) = splits(state, index.storage, partitioning, usize::MAX);
             derived.extend((!splits.is_empty()).then(|| (SPLIT_AT, splits.join(", "))));
             let count = partition_count(state, index.storage);
-            if partitioning.method == PartitionMethod::Hash && (is_given(PARTITIONS) || count != partition_count(state, table.storage)) {
-                derived.push((PARTITIONS, count.to_string()));
-            }
+            let is_counted = partitioning.method == PartitionMethod::Hash && !matches!(partitioning.policy, PartitionPolicy::PerNode(_));
+            let shows_count = is_counted && (is_given(PARTITIONS) || count != partition_count(state, table.storage));
+            derived.extend(shows_count.then(|| (PARTITIONS, count.to_string())));
+            let is_implied = !is_given(POLICY) && (partitioning.policy == PartitionPolicy::Fixed || !shows_count);
+            derived.extend((!is_implied).then(|| policy(partitioning)));
+            derived.extend(of_policy(partitioning, &index.options));
         }
     }
     match &index.scope {

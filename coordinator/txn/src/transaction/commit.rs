@@ -54,10 +54,11 @@ impl Transaction {
         if !writes.is_empty() && self.has_buffered() {
             Box::pin(self.flush(wait)).await?;
         }
+        let version = self.follow_moves(version, writes, wait).await?;
         for group in writes.groups().collect::<Vec<_>>() {
             self.touch(group);
         }
-        let reads = self.reads_to_validate(writes);
+        let (version, reads) = self.reads_to_validate(version, writes, wait).await?;
         if self.participants.is_empty() {
             self.finish();
             return Ok(Committed::At(Timestamp(self.id.0)));
@@ -137,15 +138,21 @@ impl Transaction {
 
     /// What a serializable transaction has read, by group; each group where it has read takes part in the commit. One that has written nothing
     /// needs no validation: it stands where its snapshot is.
-    fn reads_to_validate(&mut self, writes: &WriteSet) -> Option<BTreeMap<GroupId, Validation>> {
-        let reads = self.serializable.clone().filter(|_| self.has_written || !writes.is_empty())?;
-        let mut by_group = reads.log.by_group();
+    async fn reads_to_validate(
+        &mut self,
+        version: CatalogVersion,
+        writes: &WriteSet,
+        wait: LockWait,
+    ) -> Result<(CatalogVersion, Option<BTreeMap<GroupId, Validation>>), Report> {
+        let Some(reads) = self.serializable.clone().filter(|_| self.has_written || !writes.is_empty()) else { return Ok((version, None)) };
+        let (routed, mut by_group) = Box::pin(self.follow_reads(reads.log.by_group(), wait)).await?;
         for group in by_group.keys() {
             self.touch(*group);
         }
         let validation = |group: &GroupId| Validation { snapshot: reads.snapshot, reads: by_group.remove(group).unwrap_or_default() };
         let participants: Vec<GroupId> = self.participants.keys().copied().collect();
-        Some(participants.iter().map(validation).zip(&participants).map(|(validation, group)| (*group, validation)).collect())
+        let validations = participants.iter().map(validation).zip(&participants).map(|(validation, group)| (*group, validation));
+        Ok((version.max(routed), Some(validations.collect())))
     }
 
     async fn commit_on_one(&self, last: Last) -> Result<Committed, Report> {
@@ -304,7 +311,7 @@ pub async fn commit_statement(
     let mut groups = writes.groups();
     match (groups.next(), groups.next()) {
         (None, _) => Ok(Committed::At(Timestamp::MIN)),
-        (Some(group), None) if !coordinator.runs_raft(group) => {
+        (Some(group), None) if !coordinator.runs_raft(group) && !coordinator.may_meet_moves(version, writes) => {
             drop(groups);
             let writes = writes.take().pop().map(|(_, writes)| writes).unwrap_or_default();
             let request = CommitRequest {

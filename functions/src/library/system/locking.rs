@@ -21,5 +21,13 @@ pub(crate) fn definitions() -> Vec<Definition> {
     // Functions outside `pg_catalog` go by their qualified names.
     out.push(ask("partita.wait_healthy(interval) bool"));
     out.push(ask("partita.remove_worker(int8) void"));
+    for planning in
+        ["move_partition(int8,int8)", "split_partition(int8)", "merge_partitions(int8,int8)", "drain_worker(int8)", "plan_rebalance()"]
+    {
+        out.push(ask(&format!("partita.{planning} int8")));
+    }
+    for verb in ["approve", "wait", "cancel"] {
+        out.push(ask(&format!("partita.{verb}_plan(int8) void")));
+    }
     out
 }

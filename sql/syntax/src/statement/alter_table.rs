@@ -12,6 +12,7 @@ use crate::dialect::with_parser;
 use crate::sequence_options;
 use crate::statement::alter_column::column_action;
 use crate::statement::object::{ObjectKind, ObjectStatement};
+use crate::statement::partition_clause::{Method, PartitionClause, SplitValue, values_of};
 use crate::statement::role::role_name;
 use crate::statement::storage_hints::{foreign_options, options, storage};
 pub use crate::statement::table_action::{StorageHint, TableAction, TriggerChoice, TriggerState};
@@ -111,7 +112,37 @@ fn alone(parser: &mut Parser<'_>, kind: ObjectKind) -> Parsed<Option<TableAction
         let finalize = !accepts(parser, "CONCURRENTLY") && accepts(parser, "FINALIZE");
         return Ok(Some(TableAction::DetachPartition { partition, finalize }));
     }
+    let splits = takes(parser, &["SPLIT", "AT"]);
+    if splits || takes(parser, &["MERGE", "AT"]) {
+        return Ok(Some(TableAction::Cut { splits, bounds: bounds(parser)? }));
+    }
+    if takes(parser, &["PARTITION", "BY"]) {
+        return partition_by(parser).map(Some);
+    }
     Ok(None)
+}
+
+/// `VALUES ((…), …)`
+fn bounds(parser: &mut Parser<'_>) -> Parsed<Vec<Vec<SplitValue>>> {
+    parser.expect_keyword(Keyword::VALUES)?;
+    parser.expect_token(&Token::LParen)?;
+    let lists = parser.parse_comma_separated(Parser::parse_expr)?;
+    parser.expect_token(&Token::RParen)?;
+    Ok(lists.into_iter().map(|list| values_of(list).into_iter().map(|value| SplitValue { value, position: None }).collect()).collect())
+}
+
+/// What follows PARTITION BY.
+fn partition_by(parser: &mut Parser<'_>) -> Parsed<TableAction> {
+    let method = match parser.expect_one_of_keywords(&[Keyword::HASH, Keyword::RANGE])? {
+        Keyword::HASH => Method::Hash,
+        _ => Method::Range,
+    };
+    parser.expect_token(&Token::LParen)?;
+    let columns = parser.parse_comma_separated(plain_name)?.iter().map(crate::ident::ident_name).collect();
+    parser.expect_token(&Token::RParen)?;
+    let splits = if method == Method::Range && takes(parser, &["SPLIT", "AT"]) { bounds(parser)? } else { Vec::new() };
+    let options = if parser.parse_keyword(Keyword::WITH) { options(parser)? } else { Vec::new() };
+    Ok(TableAction::PartitionBy { clause: PartitionClause { method, columns, splits }, options })
 }
 
 pub(super) fn plain(operation: AlterTableOperation) -> TableAction {

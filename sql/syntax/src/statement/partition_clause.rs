@@ -179,12 +179,16 @@ fn splits(cursor: &mut Cursor<'_>) -> Result<Vec<Vec<SplitValue>>, Report> {
     }
     let lists = parse_whole(tokens, cursor.source, |parser| parser.parse_comma_separated(Parser::parse_expr))?;
     let placed = |value: Expr| SplitValue { position: position_of(value.span().start, cursor.source), value };
-    let values = |list| match list {
-        Expr::Tuple(values) => values.into_iter().map(placed).collect(),
-        Expr::Nested(value) => vec![placed(*value)],
-        value => vec![placed(value)],
-    };
-    Ok(lists.into_iter().map(values).collect())
+    Ok(lists.into_iter().map(|list| values_of(list).into_iter().map(placed).collect()).collect())
+}
+
+/// The values of one split.
+pub(super) fn values_of(list: Expr) -> Vec<Expr> {
+    match list {
+        Expr::Tuple(values) => values,
+        Expr::Nested(value) => vec![*value],
+        value => vec![value],
+    }
 }
 
 #[cfg(test)]

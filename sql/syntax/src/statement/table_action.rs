@@ -5,6 +5,7 @@ use sqlparser::ast::{
 };
 
 use crate::sequence_options::SequenceOptions;
+use crate::statement::partition_clause::{PartitionClause, SplitValue};
 use crate::statement::role::RoleName;
 
 /// Which triggers ENABLE or DISABLE TRIGGER is about.
@@ -77,6 +78,16 @@ pub enum TableAction {
         partition: ObjectName,
         finalize: bool,
     },
+    /// `SPLIT AT VALUES (…)`, and `MERGE AT VALUES (…)`.
+    Cut {
+        splits: bool,
+        bounds: Vec<Vec<SplitValue>>,
+    },
+    /// `PARTITION BY … [WITH (…)]`
+    PartitionBy {
+        clause: PartitionClause,
+        options: Vec<(Ident, Option<Expr>)>,
+    },
     Rename(Ident),
     SetSchema(Ident),
     OwnerTo(RoleName),
@@ -147,6 +158,9 @@ impl TableAction {
             Self::Of(None) => "NOT OF",
             Self::AttachPartition { .. } => "ATTACH PARTITION",
             Self::DetachPartition { .. } => "DETACH PARTITION",
+            Self::Cut { splits: true, .. } => "SPLIT AT",
+            Self::Cut { .. } => "MERGE AT",
+            Self::PartitionBy { .. } => "PARTITION BY",
             Self::Rename(_) => "RENAME",
             Self::SetSchema(_) => "SET SCHEMA",
             Self::OwnerTo(_) => "OWNER TO",

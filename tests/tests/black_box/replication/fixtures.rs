@@ -52,7 +52,7 @@ fn a_node_takes_over_one_process_with_one_worker() {
     await_copies(&mut nodes.client(0), 3);
     nodes.kill(0);
     extend_items(&mut nodes.client(2), 101);
-    assert!(Partita::start(directory.path(), 1).unwrap_err().contains("partita node 3"));
+    assert!(Partita::start(directory.path(), 1).unwrap_err().contains("partita node 4"));
 }
 
 #[test]
@@ -70,13 +70,15 @@ fn a_cluster_of_format_1_grows_to_three_copies() {
 }
 
 #[test]
-fn three_killed_nodes_of_format_3_open() {
+fn three_killed_nodes_open() {
     let _lock = wait::until(Duration::from_secs(600), || TcpListener::bind(FIXTURE_LOCK).ok()).expect("the fixture's addresses");
-    let directory = unpack("format-3", "nodes-killed");
-    let mut nodes = Nodes::at(directory.path(), FIXTURE_SUBNET);
-    let all = ["node-1", "node-2", "node-3"].map(|data| nodes.declare(Role::Node, data, &["--groups", "1"]));
-    all.iter().for_each(|node| assert_checks(nodes.data(*node)));
-    nodes.start_all(&all);
-    nodes.await_health();
-    assert_answers("format-3", nodes.address(2), String::new);
+    for format in ["format-3", "format-4"] {
+        let directory = unpack(format, "nodes-killed");
+        let mut nodes = Nodes::at(directory.path(), FIXTURE_SUBNET);
+        let all = ["node-1", "node-2", "node-3"].map(|data| nodes.declare(Role::Node, data, &["--groups", "1"]));
+        all.iter().for_each(|node| assert_checks(nodes.data(*node)));
+        nodes.start_all(&all);
+        nodes.await_health();
+        assert_answers(format, nodes.address(2), String::new);
+    }
 }

@@ -54,11 +54,11 @@ fn partition_rows(
         let size = sizes.partition(partition.id);
         rows.push(vec![
             oid(relation),
-            big(partition.id.0),
+            big(partition.number().0),
             std::mem::replace(&mut lower, upper.clone()),
             upper,
             leaders.worker_of(partition.group).map_or(NULL, worker_number),
-            big(partition.epoch.0),
+            big(partition.epoch.0 + partition.handovers()),
             size.map_or(NULL, |s| big(s.rows)),
             size.map_or(NULL, |s| big(s.bytes)),
             group_number(partition.group),
@@ -68,7 +68,7 @@ fn partition_rows(
 }
 
 /// A bound as SQL: `('2024-02-01', 7)`, with the hash value before it where the relation is cut by hash; NULL where the range is open.
-fn bound(cut: &Partitioning, key: &[u8], format: &FormatSettings) -> Datum {
+pub(super) fn bound(cut: &Partitioning, key: &[u8], format: &FormatSettings) -> Datum {
     if key.is_empty() {
         return NULL;
     }
@@ -146,7 +146,7 @@ pub(crate) fn index_lag(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
                     let lag = lags.get(&(index.oid, partition.id));
                     let watermark = lag.map_or(NULL, |lag| Datum::Timestamp(catalog::oracle::physical_micros(lag.watermark)));
                     let (late, changes) = (lag.map_or(NULL, |lag| big(lag.lag_ms)), lag.map_or(NULL, |lag| big(lag.changes)));
-                    vec![oid(index.oid), big(partition.id.0), watermark, late, changes]
+                    vec![oid(index.oid), big(partition.number().0), watermark, late, changes]
                 }));
             }
         }

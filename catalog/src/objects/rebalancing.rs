@@ -1,0 +1,179 @@
+//! Plans of moves, splits and merges, the handovers that carry them out, and the partitions that those leave behind. See [`crate::rebalance`].
+
+use bytes::Bytes;
+use common::ids::{CatalogVersion, GroupId, PartitionId, RelationId, Timestamp, WorkerId};
+use partition::range::KeyRange;
+use serde::{Deserialize, Serialize};
+
+use crate::objects::Partition;
+
+/// The number of a plan, from 1.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct PlanId(pub u64);
+
+impl std::fmt::Display for PlanId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// A plan without its steps, which are stored apart because they never change.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Plan {
+    pub id: PlanId,
+    pub state: PlanState,
+    pub kind: PlanKind,
+    pub reason: String,
+    /// The workers that could take partitions when it was made.
+    pub workers: Vec<WorkerId>,
+    /// Before and after; see [`partition::balance::imbalance`].
+    pub imbalance: Option<(f64, f64)>,
+    /// Steps run in order.
+    pub steps_done: usize,
+    /// Why it has failed or is outdated.
+    pub error: Option<String>,
+}
+
+/// How far a plan is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum PlanState {
+    Proposed,
+    Running,
+    Done,
+    Failed,
+    Cancelled,
+    /// The cluster has changed before it was approved.
+    Outdated,
+}
+
+impl PlanState {
+    /// Whether it may still do something.
+    pub fn is_open(self) -> bool {
+        matches!(self, Self::Proposed | Self::Running)
+    }
+
+    /// As users see it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Proposed => "proposed",
+            Self::Running => "running",
+            Self::Done => "done",
+            Self::Failed => "failed",
+            Self::Cancelled => "cancelled",
+            Self::Outdated => "outdated",
+        }
+    }
+}
+
+/// What a plan is for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum PlanKind {
+    /// A user has named its partitions. Only such a plan fails when one of them is gone.
+    Manual,
+    Balance,
+    /// It empties that worker, which gets no new partitions meanwhile.
+    Drain(WorkerId),
+    Policy,
+}
+
+/// The steps of a plan.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Steps(pub Vec<Step>);
+
+/// One step.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Step {
+    pub action: Action,
+    /// An estimate of what it copies.
+    pub bytes: u64,
+}
+
+/// What a step does. Partitions are named by [`Partition::number`], and those that are co-located with them go along.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub enum Action {
+    Move {
+        relation: RelationId,
+        partition: PartitionId,
+        from: GroupId,
+        to: GroupId,
+    },
+    /// Makes `at` a bound.
+    Split {
+        relation: RelationId,
+        at: Bytes,
+    },
+    /// Takes the bound `at` away. The partition above it joins the one below, in that one's group.
+    Merge {
+        relation: RelationId,
+        at: Bytes,
+    },
+    /// Moves away what the worker has got since the plan was made, and removes it from the cluster.
+    Retire(WorkerId),
+}
+
+impl Action {
+    /// The relation whose partitions it names.
+    pub fn relation(&self) -> Option<RelationId> {
+        match self {
+            Self::Move { relation, .. } | Self::Split { relation, .. } | Self::Merge { relation, .. } => Some(*relation),
+            Self::Retire(_) => None,
+        }
+    }
+}
+
+/// A partition with its upper bound.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Placed {
+    pub partition: Partition,
+    pub upper: Option<Bytes>,
+}
+
+impl Placed {
+    /// Its keys.
+    pub fn range(&self) -> KeyRange {
+        KeyRange { lo: self.partition.lower.clone(), hi: self.upper.clone() }
+    }
+
+    /// Whether both have their rows in the same shard of the same group.
+    pub fn is_beside(&self, other: &Partition) -> bool {
+        (self.partition.group, self.partition.shard) == (other.group, other.shard)
+    }
+}
+
+/// Partitions of one group on their way to being replaced by partitions of the same or another group.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Handover {
+    pub plan: PlanId,
+    /// The version that began it, which is its name, and when that was made.
+    pub id: CatalogVersion,
+    pub began: Timestamp,
+    /// The version that began the present attempt at the switch. A group that is sealed for an earlier one serves again.
+    pub attempt: CatalogVersion,
+    pub from: GroupId,
+    pub to: GroupId,
+    /// Whether the plan's step is done with it.
+    pub ends_step: bool,
+    /// One for each co-located relation.
+    pub parts: Vec<Part>,
+}
+
+/// What a handover does to one relation. Sources and targets are neighbours in key order, and cover the same keys.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Part {
+    pub relation: RelationId,
+    /// The key spaces of its local indexes.
+    pub indexes: Vec<RelationId>,
+    pub sources: Vec<Placed>,
+    pub targets: Vec<Placed>,
+}
+
+/// A partition that is in no map any more, or never got into one, and whose rows are still stored.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Former {
+    pub relation: RelationId,
+    pub placed: Placed,
+    /// Snapshots below still read it. The horizon of garbage collection stays below until it has expired.
+    pub until: Timestamp,
+    /// Nobody reads it, and its group is to remove the rows.
+    pub is_expired: bool,
+}

@@ -1,0 +1,154 @@
+//! From a step of a plan to its next handover. Pure.
+
+use bytes::Bytes;
+use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, ShardId, Timestamp, WorkerId};
+
+use crate::objects::rebalancing::{Action, Handover, Part, Placed, Plan, PlanKind};
+use crate::objects::{IndexState, Partition, PartitionMap};
+use crate::state::CatalogState;
+
+/// What a step needs now.
+#[derive(Debug)]
+pub(super) enum Next {
+    /// Nothing.
+    Done,
+    /// Its partition or its group is gone.
+    Gone(String),
+    /// Its targets have no ids yet.
+    Handover(Handover),
+    /// The worker has no partitions left.
+    Remove(WorkerId),
+}
+
+/// How the partitions at a place in each map of a family change.
+enum Shape {
+    Move(GroupId, ShardId),
+    Split(Bytes),
+    /// With the one before it.
+    Merge,
+}
+
+pub(super) fn next(state: &CatalogState, plan: &Plan, action: &Action) -> Next {
+    let relation = match action {
+        Action::Move { relation, .. } | Action::Split { relation, .. } | Action::Merge { relation, .. } => *relation,
+        Action::Retire(worker) => return retire(state, plan, *worker),
+    };
+    let Some((map, bounds)) = state.partition_map(relation).zip(state.bounds(relation)) else {
+        return Next::Gone("its table was dropped, truncated or rewritten".to_owned());
+    };
+    let (place, shape, ends_step) = match action {
+        Action::Move { partition, from, to, .. } => {
+            let Some(place) = map.position(*partition) else { return Next::Gone(format!("partition {partition} was merged away")) };
+            let group = map.partitions[place].group;
+            if group == *to || (group != *from && plan.kind != PlanKind::Manual) {
+                return Next::Done;
+            }
+            let Some(shape) = move_to(state, *to) else { return Next::Gone(format!("group {to} does not exist any more")) };
+            (place, shape, true)
+        }
+        Action::Split { at, .. } if map.partitions[bounds.route(at)].lower != at => (bounds.route(at), Shape::Split(at.clone()), true),
+        Action::Merge { at, .. } if !at.is_empty() && map.partitions[bounds.route(at)].lower == at => {
+            let place = bounds.route(at);
+            match &map.partitions[place - 1] {
+                left if left.group == map.partitions[place].group => (place, Shape::Merge, true),
+                left => (place, Shape::Move(left.group, left.shard), false),
+            }
+        }
+        Action::Split { .. } | Action::Merge { .. } | Action::Retire(_) => return Next::Done,
+    };
+    Next::Handover(handover(state, plan, &map, place, &shape, ends_step))
+}
+
+fn move_to(state: &CatalogState, to: GroupId) -> Option<Shape> {
+    let shard = u32::try_from(state.partitions_on(to)).unwrap_or(0) % state.group(to)?.shards.max(1);
+    Some(Shape::Move(to, ShardId(shard)))
+}
+
+fn retire(state: &CatalogState, plan: &Plan, worker: WorkerId) -> Next {
+    let is_own = |partition: &Partition| state.group(partition.group).is_some_and(|group| group.home() == Some(worker));
+    let left = state.partition_maps().find_map(|map| Some((map, map.partitions.iter().position(is_own)?)));
+    let Some((map, place)) = left.filter(|_| state.worker(worker).is_some_and(|worker| !worker.is_removed)) else {
+        return Next::Remove(worker);
+    };
+    let homes = state.homes().into_iter().map(|(_, group)| group);
+    match homes.min_by_key(|group| (!state.is_live(*group), state.partitions_on(*group))).and_then(|to| move_to(state, to)) {
+        Some(shape) => Next::Handover(handover(state, plan, map, place, &shape, false)),
+        None => Next::Gone("no other worker can take its partitions".to_owned()),
+    }
+}
+
+fn handover(state: &CatalogState, plan: &Plan, map: &PartitionMap, place: usize, shape: &Shape, ends_step: bool) -> Handover {
+    let part = |map: &PartitionMap| {
+        let placed =
+            |at: usize| Placed { partition: map.partitions[at].clone(), upper: map.partitions.get(at + 1).map(|next| next.lower.clone()) };
+        let own = placed(place);
+        let (sources, targets) = match shape {
+            Shape::Move(group, shard) => {
+                let partition = Partition { group: *group, shard: *shard, ..own.partition.clone() };
+                (vec![own.clone()], vec![Placed { partition, ..own }])
+            }
+            Shape::Split(at) => {
+                let right = Partition { lower: at.clone(), is_cut_by_policy: plan.kind == PlanKind::Policy, ..own.partition.clone() };
+                (vec![own.clone()], vec![Placed { upper: Some(at.clone()), ..own.clone() }, Placed { partition: right, ..own }])
+            }
+            Shape::Merge => (vec![placed(place - 1), own.clone()], vec![Placed { upper: own.upper, ..placed(place - 1) }]),
+        };
+        Part { relation: map.relation, indexes: state.local_indexes(map.relation), sources, targets }
+    };
+    let parts = state.family(map.relation).into_iter().filter_map(|member| state.partition_map(member)).map(|map| part(&map)).collect();
+    let from = map.partitions[place].group;
+    let to = if let Shape::Move(to, _) = shape { *to } else { from };
+    Handover { plan: plan.id, id: CatalogVersion(0), began: Timestamp::MIN, attempt: CatalogVersion(0), from, to, ends_step, parts }
+}
+
+/// The handover with new ids for its targets, from `first` on.
+pub(super) fn numbered(mut handover: Handover, first: u64) -> Handover {
+    let targets = handover.parts.iter_mut().flat_map(|part| &mut part.targets);
+    targets.zip(first..).for_each(|(target, id)| target.partition.id = PartitionId(id));
+    handover
+}
+
+/// Whether the relations are still as they were when the handover was worked out.
+pub(super) fn is_current(state: &CatalogState, handover: &Handover) -> bool {
+    let is_unchanged = |part: &Part| {
+        let has_sources = |map: &PartitionMap| part.sources.iter().all(|source| map.partitions.contains(&source.partition));
+        state.partition_map(part.relation).is_some_and(|map| has_sources(&map)) && state.local_indexes(part.relation) == part.indexes
+    };
+    let relations: Vec<RelationId> = handover.parts.iter().map(|part| part.relation).collect();
+    state.group(handover.to).is_some()
+        && handover.parts.iter().all(is_unchanged)
+        && relations.first().is_some_and(|first| state.family(*first) == relations)
+}
+
+/// Whether a schema change is under way that a switch would upset.
+pub(super) fn meets_schema_change(state: &CatalogState, handover: &Handover) -> bool {
+    let is_changing = |relation: RelationId| {
+        let Some(table) = state.table_of_storage(relation) else { return true };
+        let is_unfinished = |storage| state.creator_of(storage).is_some();
+        is_unfinished(table.storage)
+            || state.pending_tables(table.oid).next().is_some()
+            || state.indexes_of(&table).any(|index| is_unfinished(index.storage))
+    };
+    state.is_preparing() || handover.parts.iter().any(|part| is_changing(part.relation))
+}
+
+/// The indexes of a relation's table that are being built, or whose builder has died.
+pub(super) fn building(state: &CatalogState, relation: RelationId) -> Vec<Oid> {
+    let Some(table) = state.table_of_storage(relation) else { return Vec::new() };
+    state.indexes_of(&table).filter(|index| index.state == IndexState::Building).map(|index| index.oid).collect()
+}
+
+/// Whether the target group has rows that the copy must not be written onto: those that are about to be removed, and those of an asynchronous index,
+/// whose late deletions the source may have collected already.
+pub(super) fn meets_former(state: &CatalogState, handover: &Handover) -> bool {
+    handover.parts.iter().any(|part| {
+        let is_asynchronous = state.asynchronous_indexes().any(|index| index.storage == part.relation);
+        let is_copied_onto = |former: &Placed| {
+            let mut targets = part.targets.iter().filter(|target| former.is_beside(&target.partition));
+            let is_met = |source: &Placed| !source.range().intersect(&former.range()).is_empty();
+            targets.any(|target| part.sources.iter().any(|source| !source.is_beside(&target.partition) && is_met(source)))
+        };
+        let mut formers = state.formers_of(part.relation).filter(|former| former.placed.partition.group == handover.to);
+        formers.any(|former| former.is_expired || (is_asynchronous && is_copied_onto(&former.placed)))
+    })
+}

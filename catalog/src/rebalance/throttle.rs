@@ -1,0 +1,65 @@
+//! The pace of copying: `partita.rebalance_rate` for all handovers together, and less while the groups are slow.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// Bytes of one chunk.
+const CHUNK_BYTES: std::ops::RangeInclusive<u64> = 4 << 10..=1 << 20;
+/// At a limited rate, a chunk is the share of so many in a second.
+const CHUNKS_A_SECOND: u64 = 32;
+/// A chunk that takes this many times as long as the fastest one has met a busy group.
+const SLOWDOWN: u32 = 2;
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+/// What all handovers share.
+#[derive(Debug, Default)]
+pub(super) struct Throttle {
+    /// The bytes that were copied so far are paid for at this time.
+    paid: Mutex<Option<Instant>>,
+}
+
+/// The time of one handover's fastest chunk.
+#[derive(Debug, Default)]
+pub(super) struct Pace(Option<Duration>);
+
+/// The size of the next chunk. A rate of 0 is no limit.
+pub(super) fn chunk_bytes(rate: u64) -> u32 {
+    let bytes = if rate == 0 { *CHUNK_BYTES.end() } else { (rate / CHUNKS_A_SECOND).clamp(*CHUNK_BYTES.start(), *CHUNK_BYTES.end()) };
+    u32::try_from(bytes).unwrap_or(u32::MAX)
+}
+
+impl Throttle {
+    /// When the next chunk may begin, after one of `bytes` that has just ended. Chunks pass through the same logs as the clients' commits, so a slow
+    /// one means slow commits, and is followed by a pause.
+    pub(super) fn next(&self, pace: &mut Pace, rate: u64, bytes: u64, began: Instant, now: Instant) -> Instant {
+        if rate == 0 {
+            return now;
+        }
+        let took = now.saturating_duration_since(began);
+        if 2 * bytes >= u64::from(chunk_bytes(rate)) {
+            pace.0 = Some(pace.0.map_or(took, |fastest| fastest.min(took)));
+        }
+        let backoff = pace.0.map_or(Duration::ZERO, |fastest| took.saturating_sub(fastest * SLOWDOWN)).min(BACKOFF_MAX);
+        let mut paid = self.paid.lock();
+        let until = paid.map_or(began, |paid| paid.max(began)) + Duration::from_secs_f64(bytes as f64 / rate as f64);
+        *paid = Some(until);
+        until.max(now + backoff)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn handovers_share_the_rate_and_yield_to_slow_groups() {
+        let (throttle, start, ms) = (Throttle::default(), Instant::now(), Duration::from_millis);
+        let (mut one, mut other) = (Pace::default(), Pace::default());
+        assert_eq!(throttle.next(&mut one, 1 << 20, 1 << 18, start, start + ms(10)), start + ms(250));
+        assert_eq!(throttle.next(&mut other, 1 << 20, 1 << 18, start, start + ms(10)), start + ms(500));
+        assert_eq!(throttle.next(&mut one, 1 << 20, 1 << 18, start + ms(500), start + ms(900)), start + ms(1_280));
+        assert_eq!(throttle.next(&mut one, 0, 1 << 20, start, start + ms(900)), start + ms(900));
+    }
+}

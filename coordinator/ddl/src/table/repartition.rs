@@ -1,0 +1,237 @@
+//! Another partitioning for a table that exists: PARTITION BY, and SET of `partitions`, `colocate_with` or a policy.
+//!
+//! A policy is only noted. All else [rewrites](super::rewrite) the table, so writers wait and readers go on. Unique keys that the new partitions cannot
+//! check by themselves get global indexes first, which the rewrite fills.
+
+use std::sync::Arc;
+
+use catalog::objects::{
+    Enforcement, Index, IndexColumn, IndexScope, IndexState, Maintenance, PartitionMap, PartitionMethod, PartitionPolicy, Partitioning,
+    Table,
+};
+use catalog::placement;
+use catalog::state::changes::Change;
+use common::error::Report;
+use common::ids::Oid;
+use common::sqlstate::SqlState;
+use executor::session::SessionState;
+use partition::hash::buckets_for;
+use schema::names::folded;
+use schema::storage_parameters::{
+    COLOCATE_WITH, COLOCATION_GROUP, IndexShape, OF_POLICIES, OF_TABLES, POLICY, Parameter, SCOPE, colocation, value,
+};
+use sqlparser::ast::{Expr, Ident};
+use syntax::statement::partition_clause::{Method, PartitionClause};
+
+use crate::change::ids::Ids;
+use crate::change::proposal::{propose_now, redefine};
+use crate::definition::partition_policy::{self, can_be_set};
+use crate::definition::split_points::{hash_lowers, partition_columns, range_lowers};
+use crate::definition::storage_parameters::{option_value, partition_options};
+use crate::definition::table_builder::{IndexDraft, PartitionOptions, TableBuilder, key_schema, sorted};
+use crate::lookup::context::DdlContext;
+use crate::table::rewrite::{Rewrite, rewrite_into};
+
+/// SET or RESET of parameters as they are parsed.
+pub(crate) type Options = [(Ident, Option<Expr>)];
+
+fn parameters(options: &Options) -> Vec<Parameter> {
+    options.iter().filter_map(|(name, value)| Some((folded(name), option_value(value.as_ref()?)))).collect()
+}
+
+/// The parameters of a relation with those of its policy set or reset, and the policy that they give. A new policy takes the old one's parameter away.
+fn with_policy(before: &[Parameter], options: &Options) -> Result<(Vec<Parameter>, Option<PartitionPolicy>), Report> {
+    let mut set = parameters(options);
+    set.retain(|(name, _)| OF_POLICIES.contains(&name.as_str()));
+    let is_other = value(&set, POLICY).is_some_and(|policy| Some(policy) != value(before, POLICY));
+    let goes =
+        |name: &String| OF_POLICIES.contains(&name.as_str()) && (is_other || options.iter().any(|(given, _)| folded(given) == *name));
+    let after: Vec<Parameter> = before.iter().filter(|(name, _)| !goes(name)).cloned().chain(set).collect();
+    partition_policy::given(&after).map(|policy| (after, policy))
+}
+
+/// Carries out those of the options that [`can_be_set`] names. The table is locked.
+pub(crate) async fn set(session: &mut SessionState, table: &Table, options: &Options) -> Result<(), Report> {
+    let mut own = parameters(options);
+    own.retain(|(name, _)| can_be_set(name));
+    if own.iter().any(|(name, _)| !OF_POLICIES.contains(&name.as_str())) {
+        return repartition(session, table, None, own).await;
+    }
+    if !options.iter().any(|(name, _)| OF_POLICIES.contains(&folded(name).as_str())) {
+        return Ok(());
+    }
+    refuse_declarative(table)?;
+    redefine(session, table.oid, |table, _| {
+        let (options, policy) = with_policy(&table.options, options)?;
+        (table.options, table.partitioning.policy) = (options, policy.unwrap_or(table.partitioning.policy));
+        Ok(Vec::new())
+    })
+    .await
+}
+
+/// The same for the policy of a global index.
+pub(crate) async fn set_of_index(session: &SessionState, index: &Index, options: &Options) -> Result<(), Report> {
+    let mut index = index.clone();
+    let IndexScope::Global { partitioning, .. } = &mut index.scope else {
+        return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, "a local index has the partitions of its table"));
+    };
+    let (options, policy) = with_policy(&index.options, options)?;
+    (index.options, partitioning.policy) = (options, policy.unwrap_or(partitioning.policy));
+    propose_now(session, &[Change::AlterIndex(index)]).await
+}
+
+/// PARTITION BY. The table is locked.
+pub(crate) async fn partition_by(
+    session: &mut SessionState,
+    table: &Table,
+    clause: &PartitionClause,
+    options: &Options,
+) -> Result<(), Report> {
+    repartition(session, table, Some(clause), parameters(options)).await
+}
+
+fn refuse_declarative(table: &Table) -> Result<(), Report> {
+    let refused = || Report::unsupported("changing the partitioning of a table that has tables as its partitions");
+    if table.is_divided() { Err(refused().with_hint("Change its partitions.")) } else { Ok(()) }
+}
+
+/// Without a clause the table keeps its partition columns, or takes those that a partner needs.
+async fn repartition(
+    session: &mut SessionState,
+    old: &Table,
+    clause: Option<&PartitionClause>,
+    given: Vec<Parameter>,
+) -> Result<(), Report> {
+    refuse_declarative(old)?;
+    let around = DdlContext::of(session);
+    let hashed = PartitionClause { method: Method::Hash, columns: vec![String::new()], splits: Vec::new() };
+    let wish = partition_options(&given, clause.or(Some(&hashed).filter(|_| value(&given, COLOCATE_WITH).is_none())), &around)?;
+    let (partitioning, template) = layout(session, &around, old, (clause, &wish)).await?;
+    let mut table = Table { partitioning, partition_key: None, ..old.clone() };
+    table.options.retain(|(name, _)| !OF_TABLES.contains(&name.as_str()));
+    table.options.extend(given.iter().filter(|(name, _)| name != COLOCATE_WITH).cloned());
+    // A link to a table that leads back here would be a cycle.
+    let partner = wish.colocate_with.as_ref().map(|partner| colocation::root(&around.state, partner));
+    table.colocated_with = partner.filter(|root| *root != old.oid).or(old.colocated_with.filter(|_| partner.is_some()));
+    if let Some(group) = wish.colocate_with.as_ref().and_then(|partner| value(&partner.options, COLOCATION_GROUP)) {
+        table.options.push((COLOCATION_GROUP.to_owned(), group.to_owned()));
+    }
+    add_global_indexes(session, &around, old, &mut table, template.partitions.len()).await?;
+    let dropped = Vec::from_iter(spare_index(&mut table));
+    let plan = |_: &Arc<_>, now: &Table| {
+        let table = Table { indexes: now.indexes.clone(), ..table };
+        Ok(Rewrite { table, values: Vec::new(), fresh: Vec::new(), dropped, more: Vec::new(), source: None })
+    };
+    rewrite_into(session, old.oid, Some(&template), plan).await.map(drop)
+}
+
+/// Lets the table's own key enforce a constraint again that an earlier change has given an index; returns that index.
+fn spare_index(table: &mut Table) -> Option<Oid> {
+    let key_columns = sorted(&table.partitioning.key_columns);
+    let key = table.uniques.iter_mut().find(|key| key.enforced_by == Enforcement::Index(key.oid) && sorted(&key.columns) == key_columns)?;
+    key.enforced_by = Enforcement::TableKey;
+    Some(key.oid)
+}
+
+/// The new partitioning, and a map with its bounds and groups.
+async fn layout(
+    session: &SessionState,
+    around: &DdlContext,
+    old: &Table,
+    (clause, wish): (Option<&PartitionClause>, &PartitionOptions<'_>),
+) -> Result<(Partitioning, PartitionMap), Report> {
+    let theirs = wish.colocate_with.as_ref().map(|partner| &partner.partitioning);
+    let by_key = old.uniques.iter().find(|unique| unique.enforced_by == Enforcement::TableKey).or(old.primary_key());
+    let row_id = old.partitioning.key_columns.iter().filter(|attnum| old.column(**attnum).is_some_and(|column| column.hidden));
+    // What tells rows apart.
+    let identity: Vec<i16> =
+        row_id.copied().next().map_or_else(|| by_key.map_or(&old.partitioning.key_columns, |key| &key.columns).clone(), |id| vec![id]);
+    let columns = match (clause, theirs) {
+        (Some(clause), _) => partition_columns(&old.columns, &clause.columns)?,
+        (None, Some(theirs)) => old.partitioning.key_columns.iter().copied().take(theirs.columns.len()).collect(),
+        (None, None) => old.partitioning.columns.clone(),
+    };
+    if let Some(twice) = columns.iter().enumerate().find(|(at, attnum)| columns[..*at].contains(attnum)).and_then(|(_, a)| old.column(*a)) {
+        return Err(Report::new(SqlState::DUPLICATE_COLUMN, format!("column \"{}\" appears more than once in partition key", twice.name)));
+    }
+    let key_columns: Vec<i16> = columns.iter().chain(identity.iter().filter(|attnum| !columns.contains(attnum))).copied().collect();
+    let is_range =
+        clause.map_or(theirs.is_some_and(|theirs| theirs.method == PartitionMethod::Range), |clause| clause.method == Method::Range);
+    let count = wish.partitions.unwrap_or(1);
+    let buckets = theirs.map(|theirs| theirs.key.hash_buckets).or(wish.buckets).unwrap_or(buckets_for(count));
+    let key = key_schema(&old.columns, &key_columns, if is_range { 0 } else { columns.len() }, buckets)?;
+    let method = if is_range { PartitionMethod::Range } else { PartitionMethod::Hash };
+    let policy = wish.policy.or(theirs.map(|theirs| theirs.policy)).unwrap_or(PartitionPolicy::Fixed);
+    let partitioning = Partitioning { method, policy, columns, key_columns, key };
+    if let Some(partner) = &wish.colocate_with {
+        return colocated(around, old, partner, &partitioning).map(|map| (partitioning, map));
+    }
+    let names: Vec<String> = partitioning.key_columns.iter().filter_map(|attnum| Some(old.column(*attnum)?.name.clone())).collect();
+    let splits = clause.map_or(&[][..], |clause| &clause.splits);
+    if splits.iter().any(|values| values.len() > partitioning.columns.len()) {
+        return Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, "a split has more values than there are partition columns"));
+    }
+    let lowers = if is_range { range_lowers(&partitioning.key, &names, splits, &around.settings)? } else { hash_lowers(count) };
+    let first = Ids::take(session, lowers.len()).await?.run(lowers.len())?;
+    Ok((partitioning, placement::place(&around.state, old.storage, &lowers, first)?))
+}
+
+fn colocated(around: &DdlContext, table: &Table, partner: &Table, own: &Partitioning) -> Result<PartitionMap, Report> {
+    let types = |cut: &Partitioning| cut.key.columns.iter().take(cut.columns.len()).map(|c| c.ty.without_typmod()).collect::<Vec<_>>();
+    let is_alike = own.method == partner.partitioning.method && types(own) == types(&partner.partitioning) && partner.oid != table.oid;
+    let map = around.state.partition_map(partner.storage).filter(|_| is_alike).ok_or_else(|| {
+        Report::new(SqlState::INVALID_TABLE_DEFINITION, format!("cannot colocate \"{}\" with \"{}\"", table.name, partner.name))
+            .with_detail("Colocated tables are partitioned by the same method and by columns of the same types.")
+            .with_hint("Name the columns with PARTITION BY.")
+    })?;
+    Ok(PartitionMap::clone(&map))
+}
+
+/// Gives the old table an empty global index for each unique key that `new` cannot check in one partition, and notes them in `new`.
+async fn add_global_indexes(
+    session: &SessionState,
+    around: &DdlContext,
+    old: &Table,
+    new: &mut Table,
+    partitions: usize,
+) -> Result<(), Report> {
+    let is_of_key = |oid: Oid| old.uniques.iter().any(|unique| unique.enforced_by == Enforcement::Index(oid));
+    let must_be_global = |index: &&Arc<Index>| {
+        let shape = IndexShape { columns: &index.columns, unique: index.unique || is_of_key(index.oid), has_entries: index.has_entries() };
+        index.scope == IndexScope::Local && !shape.can_be_local(new)
+    };
+    let rescoped: Vec<&Arc<Index>> = around.state.indexes_of(old).filter(must_be_global).collect();
+    let mut ids = Ids::take(session, (rescoped.len() + 1) * (partitions + 2)).await?;
+    let mut builder = TableBuilder::of(around, old, &mut ids);
+    let draft = |name: &str, columns: Vec<IndexColumn>| IndexDraft {
+        name: name.to_owned(),
+        columns,
+        include: Vec::new(),
+        unique: true,
+        local: false,
+        maintenance: Maintenance::Sync,
+        partitions: u32::try_from(partitions).ok(),
+        clause: None,
+        state: IndexState::Building,
+        options: Vec::new(),
+        predicate: None,
+        nulls_not_distinct: false,
+        method: None,
+    };
+    let mut changes = Vec::new();
+    for index in rescoped {
+        let (Index { storage, scope, state, .. }, map) = builder.index(old, draft(&index.name, index.columns.clone()))?;
+        let options = index.options.iter().filter(|(name, _)| name != SCOPE).cloned().collect();
+        changes.push(Change::AlterIndex(Index { storage, scope, state, options, ..Index::clone(index) }));
+        changes.extend(map.map(Change::PutPartitionMap));
+    }
+    let key_columns = sorted(&new.partitioning.key_columns);
+    if let Some(key) = new.uniques.iter_mut().find(|key| key.enforced_by == Enforcement::TableKey && sorted(&key.columns) != key_columns) {
+        let (index, map) = builder.index(old, draft(&key.name, key.columns.iter().copied().map(IndexColumn::plain).collect()))?;
+        // Foreign keys name it by the oid that its index has had in pg_class.
+        key.enforced_by = Enforcement::Index(key.oid);
+        changes.push(Change::CreateIndex(Index { oid: key.oid, ..index }));
+        changes.extend(map.map(Change::PutPartitionMap));
+    }
+    if changes.is_empty() { Ok(()) } else { propose_now(session, &changes).await }
+}

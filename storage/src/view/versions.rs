@@ -1,0 +1,75 @@
+//! Every version of a range of keys, for a copy that must answer all snapshots as the original does.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use common::ids::{Timestamp, TransactionId};
+
+use super::scan::{first, streams, tag_of};
+use super::{Outcome, ScanRange, View};
+use crate::base::guarded;
+use crate::error::StorageError;
+use crate::record::TransactionState;
+
+/// The versions of one key.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct History {
+    pub key: Bytes,
+    /// With their commit timestamps, newest first; `None` is a deletion.
+    pub committed: Vec<(Timestamp, Option<Bytes>)>,
+    /// The transactions that have written the key and may yet commit.
+    pub undecided: Vec<TransactionId>,
+}
+
+impl View {
+    /// Calls `visit` for each key of the range that has versions written at or after `since`, in the order of keys. Answers whether it has seen all.
+    pub fn histories(
+        &self,
+        range: ScanRange<'_>,
+        since: Timestamp,
+        visit: &mut dyn FnMut(History) -> ControlFlow<()>,
+    ) -> Result<bool, StorageError> {
+        if range.hi.is_some_and(|hi| hi <= range.lo) {
+            return Ok(true);
+        }
+        let range = ScanRange { reverse: false, ..range };
+        guarded(|| {
+            let mut streams = streams(&self.layers, &range)?;
+            let mut open: Option<History> = None;
+            while let Some(index) = first(&streams, false) {
+                let base = streams[index].base_view();
+                let Some(version) = streams[index].next(&range)? else { break };
+                if open.take_if(|history| *history.key != *version.key()).is_some_and(|history| visit(history).is_break()) {
+                    return Ok(false);
+                }
+                if version.written() >= since {
+                    let history = open.get_or_insert_with(|| History { key: Bytes::copy_from_slice(version.key()), ..History::default() });
+                    self.add_version(history, version.written(), tag_of(&version, base)?, version.value());
+                }
+            }
+            _ = open.map(visit);
+            Ok(true)
+        })
+    }
+
+    fn add_version(&self, history: &mut History, written: Timestamp, tag: Option<TransactionId>, value: Option<&[u8]>) {
+        let mut at = written;
+        if let Some(transaction) = tag {
+            // Asked first: a transaction that commits between the two questions is then taken as committed.
+            let may_commit = matches!(self.transactions.state(transaction), TransactionState::Open | TransactionState::Prepared { .. });
+            match self.transactions.outcome(transaction) {
+                (_, undone) if undone.span_of(written).is_some() => return,
+                (Outcome::Committed(committed), _) => at = committed,
+                (Outcome::Prepared(_) | Outcome::Absent, _) => return history.undecided.extend(may_commit.then_some(transaction)),
+            }
+            // Its later write of this key was met before the commit, so this one is not its last.
+            if history.undecided.contains(&transaction) {
+                return;
+            }
+        }
+        // Of a transaction's writes the last one counts, and two layers may have the same version.
+        if history.committed.last().is_none_or(|(later, _)| *later != at) {
+            history.committed.push((at, value.map(Bytes::copy_from_slice)));
+        }
+    }
+}

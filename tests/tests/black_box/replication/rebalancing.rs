@@ -1,0 +1,104 @@
+//! A replicated cluster grows and shrinks: proposals, approval, the policy `per_node`, and drains.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use tests::client::Client;
+use tests::nodes::Role;
+use tests::partita::{Partita, command};
+use tests::process::Signal;
+use tests::wait;
+
+use super::{await_rows, cluster, define, directory, extend_items, refusal, run};
+
+/// The least and the most partitions of a relation that a worker leads, and how many workers lead any.
+fn spread(relation: &str) -> String {
+    let counts = format!("SELECT count(*) AS n FROM partita.partitions WHERE relation = '{relation}'::regclass GROUP BY worker");
+    format!("SELECT min(n), max(n), count(*) FROM ({counts}) counts")
+}
+
+#[test]
+fn a_fourth_node_takes_its_share_and_gives_it_back() {
+    let directory = directory();
+    let mut nodes = cluster(&directory, 3);
+    define(&nodes, "CREATE TABLE tokens (id int PRIMARY KEY) WITH (policy = per_node, partitions_per_node = 2)");
+    let mut client = nodes.client(0);
+    run(&mut client, "INSERT INTO tokens SELECT generate_series(1, 200)");
+    assert_eq!(refusal(&mut client, "SELECT partita.drain_worker(3)").code, "55006");
+    let early = run(&mut client, "SELECT count(*) FROM partita.rebalance_plans");
+    assert_eq!(early, "0");
+
+    nodes.add(Role::Node, &[]);
+    nodes.await_health();
+    await_rows(&mut client, &spread("tokens"), "2|2|4");
+    await_rows(&mut client, "SELECT kind FROM partita.health", "uneven");
+    await_rows(&mut client, &spread("items"), "4|4|3");
+    let plan = run(&mut client, "SELECT plan FROM partita.rebalance_plans WHERE state = 'proposed'");
+    let steps = format!("SELECT count(*), min(to_worker), max(to_worker) FROM partita.rebalance_steps WHERE plan = {plan}");
+    assert_eq!(run(&mut client, &steps), "6|4|4");
+    run(&mut client, &format!("SELECT partita.approve_plan({plan})"));
+    // The next leader of the catalog goes on with it.
+    let leader = nodes.leader(0);
+    nodes.kill(leader);
+    nodes.start(leader);
+    let mut client = nodes.client(1);
+    run(&mut client, &format!("SELECT partita.wait_plan({plan})"));
+    await_rows(&mut client, &spread("items"), "3|3|4");
+    extend_items(&mut client, 101);
+
+    let plan = run(&mut client, "SELECT partita.drain_worker(4)");
+    run(&mut client, &format!("SELECT partita.wait_plan({plan})"));
+    assert_eq!(run(&mut client, "SELECT count(*) FROM partita.replicas WHERE worker = 4"), "0");
+    nodes.await_end(3);
+    await_rows(&mut client, &spread("items"), "4|4|3");
+    await_rows(&mut client, &spread("tokens"), "2|2|3");
+    assert_eq!(run(&mut client, "SELECT count(*) FROM tokens"), "200");
+    extend_items(&mut client, 102);
+}
+
+#[test]
+fn a_slow_node_loses_no_data() {
+    let directory = directory();
+    let mut nodes = cluster(&directory, 3);
+    let mut client = nodes.client(0);
+    run(&mut client, "ALTER SYSTEM SET partita.rebalance = 'auto'");
+    let placement = "SELECT (SELECT array_agg((partition_id, group_id, epoch) ORDER BY partition_id) FROM partita.partitions)::text, \
+        (SELECT array_agg((group_id, worker) ORDER BY group_id, worker) FROM partita.replicas)::text";
+    let before = run(&mut client, placement);
+    // It stands still most of the time, and once for long enough to be marked down.
+    for stop_ms in [400, 400, 400, 9_000] {
+        nodes.process(2).signal(Signal::Stop);
+        wait::pass(Duration::from_millis(stop_ms));
+        nodes.process(2).signal(Signal::Continue);
+        wait::pass(Duration::from_millis(100));
+    }
+    nodes.await_health();
+    extend_items(&mut client, 101);
+    wait::pass(Duration::from_secs(4));
+    assert_eq!(run(&mut client, placement), before);
+    assert_eq!(run(&mut client, "SELECT count(*) FROM partita.rebalance_plans"), "0");
+}
+
+#[test]
+fn the_commands_drain_and_rebalance() {
+    let directory = directory();
+    let server = Partita::start(directory.path(), 3).unwrap();
+    let mut client = Client::connect(server.address()).unwrap();
+    run(&mut client, "CREATE TABLE t (id int PRIMARY KEY) WITH (partitions = 6); INSERT INTO t SELECT generate_series(1, 600)");
+    let partita = |arguments: &[&str]| {
+        let output = command(arguments).args(["--url", &server.address().dsn()]).stdin(Stdio::null()).output().unwrap();
+        (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    };
+    let mut expect = |arguments: &[&str], end: &str, spread_after: &str| {
+        let (is_success, told) = partita(arguments);
+        assert!(is_success && told.ends_with(end), "{told}");
+        assert_eq!(run(&mut client, &spread("t")), spread_after, "{told}");
+    };
+    expect(&["rebalance"], "more even.\n", "2|2|3");
+    expect(&["drain", "3"], "Nothing was changed.\n", "2|2|3");
+    expect(&["drain", "3", "--yes"], "is done.\n", "3|3|2");
+    expect(&["rebalance"], "Nothing was changed.\n", "3|3|2");
+    expect(&["rebalance", "--yes"], "is done.\n", "2|2|3");
+    let (is_success, told) = partita(&["drain", "9"]);
+    assert!(!is_success && told.contains("worker 9"), "{told}");
+}
