@@ -20,7 +20,7 @@
 //! - A group begins with data that is not in its log, so a new replica always begins with a snapshot.
 //! - A replica id is never used again after the loss of its log.
 //! - A follower grants no vote within the election timeout of its leader's last message, nor that soon after its own start. The leader's lease is
-//!   shorter than that by a fifth, which covers clocks whose rates differ by as much.
+//!   shorter than that by a fifth, which covers clocks whose rates differ by as much. A sole voter needs no vote, so it waits as long before it serves.
 
 mod clock;
 mod journal;

@@ -14,7 +14,7 @@ use common::simulation::{self, InjectedBug};
 use common::sqlstate::SqlState;
 use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
-use openraft::{Instant as _, LogIdOptionExt, ServerState, Snapshot};
+use openraft::{Instant as _, LogIdOptionExt, RaftLogReader, ServerState, Snapshot};
 use parking_lot::Mutex;
 use rpc::error::RpcError;
 use rpc::host_api::{Closed, Transport};
@@ -63,6 +63,8 @@ pub struct Replica {
     log: LogStore,
     links: Arc<Links>,
     opened: Instant,
+    /// When it may last have renewed another leader's lease.
+    followed: Mutex<Option<Instant>>,
     /// It does not want to lead any more.
     is_leaving: AtomicBool,
     incoming: tokio::sync::Mutex<Option<Incoming>>,
@@ -99,6 +101,7 @@ impl Replica {
         if let Some(applied) = machine.applied() {
             log.continue_from(applied).await.map_err(failure)?;
         }
+        let has_followed = log.read_vote().await.map_err(failure)?.is_some_and(|vote| vote.leader_id.node_id != key.id.0);
         let links = Arc::new(Links { group: key.group, transport, addresses: Mutex::default() });
         let network = Network { links: Arc::clone(&links), machine: Arc::clone(&machine) };
         let config = Arc::new(raft::config().validate().map_err(failure)?);
@@ -112,6 +115,7 @@ impl Replica {
             log,
             links,
             opened,
+            followed: Mutex::new(has_followed.then_some(opened)),
             is_leaving,
             incoming,
             announced,
@@ -159,6 +163,9 @@ impl Replica {
         let mut changes = self.raft.server_metrics();
         loop {
             let vote = Some(changes.borrow_watched().clone()).filter(|now| now.state == ServerState::Leader).map(|now| now.vote);
+            if vote.is_some() {
+                self.outwait_lease().await;
+            }
             match vote {
                 Some(vote) => match Leadership::begin(self.raft.clone(), vote, &self.proposing, self.stop.child_token()).await {
                     Ok(leadership) => return leadership,
@@ -167,6 +174,16 @@ impl Replica {
                 None if changes.changed().await.is_ok() => {}
                 None => std::future::pending().await,
             }
+        }
+    }
+
+    /// A group's only voter elects itself at once, also while it follows a leader that a change of the membership has left out. That leader's
+    /// lease must end before this one serves.
+    async fn outwait_lease(&self) {
+        let is_alone = self.metrics(|now| now.membership_config.voter_ids().eq([self.key.id.0]));
+        let followed = self.followed.lock().filter(|_| is_alone);
+        if let Some(followed) = followed {
+            tokio::time::sleep_until((followed + VOTE_SILENCE).0).await;
         }
     }
 
@@ -204,7 +221,10 @@ impl Replica {
     /// Answers a message of another replica.
     pub async fn handle(self: &Arc<Self>, body: &[u8]) -> Result<Bytes, Report> {
         Ok(match unpack(body)? {
-            Message::Append(request) => pack(&self.raft.append_entries(request).await.map_err(stopped)?),
+            Message::Append(request) => {
+                *self.followed.lock() = Some(Instant::now());
+                pack(&self.raft.append_entries(request).await.map_err(stopped)?)
+            }
             // Before its restart it may have promised a leader to grant no vote.
             Message::Vote(request) | Message::PreVote(request) if self.is_silent() && !request.leadership_transfer => {
                 return Err(RpcError::NotLeader(self.key.group).into());
@@ -241,6 +261,7 @@ impl Replica {
 
     async fn install(&self, received: Stored, vote: Vote, meta: SnapshotMeta) -> Result<Bytes, Report> {
         let snapshot = Snapshot { meta, snapshot: Data::Received(received.generation.unwrap_or_default()) };
+        *self.followed.lock() = Some(Instant::now());
         let answer = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
         if let Some(unused) = received.path(self.machine.store.root()).filter(|_| self.stored() != received) {
             self.machine.store.discard(unused).await;
