@@ -93,12 +93,11 @@ impl PointKey {
         if let Some(reads) = session.transaction.reads() {
             reads.add_key(group, partition, target.table.storage, &key);
         }
-        if let Some(own) = session.transaction.buffered(target.table.storage, &key) {
-            return Ok(own);
-        }
         let context = session.reading(target.version, session.transaction.read_at()).at_group(group);
-        let request = GetRequest { context, relation: target.table.storage, partition, keys: vec![key] };
-        Ok(session.coordinator.leader(group)?.get(request).await?.pop().flatten())
+        let request = GetRequest { context, relation: target.table.storage, partition, keys: vec![key.clone()] };
+        // The owner is asked even for a buffered row: it refuses a transaction that has lost its locks.
+        let found = session.coordinator.leader(group)?.get(request).await?.pop().flatten();
+        Ok(session.transaction.buffered(target.table.storage, &key).unwrap_or(found))
     }
 
     pub(super) fn accepts(&self, visible: &[Datum], parameters: &[Datum]) -> Result<bool, Report> {
