@@ -1,5 +1,7 @@
 //! A system relation in a plan: its rows are computed when the scan is planned, from the statement's own catalog state.
 
+mod kept;
+
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, UInt32Array};
@@ -65,14 +67,18 @@ impl TableProvider for SystemView {
         let system = SystemContext::of(&statement);
         let system = system.ok_or_else(|| DataFusionError::Internal("a system view is read outside of a coordinator".into()))?;
         let reading = Reading { catalog: &statement.catalog, system };
-        let mut rows = match source(self.relation.schema.name, self.relation.name) {
-            RowSource::Empty => Vec::new(),
-            RowSource::Computed(rows) => rows(&reading),
-            RowSource::Asked(rows) => rows(reading).await,
+        let all = || (0..self.schema.fields().len()).collect::<Vec<usize>>();
+        let wanted = projection.cloned().unwrap_or_else(all);
+        let of = |rows: Vec<Row>, columns: &[usize]| batch(self.relation, &self.schema, columns, &rows);
+        let batch = match source(self.relation.schema.name, self.relation.name) {
+            RowSource::Empty => of(Vec::new(), &wanted)?,
+            RowSource::Computed(rows) if kept::is_kept(self.relation) => {
+                kept::rows(self.relation.oid, &reading, || of(rows(&reading), &all()))?.project(&wanted)?
+            }
+            RowSource::Computed(rows) => of(rows(&reading), &wanted)?,
+            RowSource::Asked(rows) => of(rows(reading).await, &wanted)?,
         };
-        rows.truncate(limit.unwrap_or(usize::MAX));
-        let wanted: Vec<usize> = projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
-        let batch = batch(self.relation, &self.schema, &wanted, &rows)?;
+        let batch = batch.slice(0, batch.num_rows().min(limit.unwrap_or(usize::MAX)));
         let schema = batch.schema();
         Ok(MemorySourceConfig::try_new_exec(&[vec![batch]], schema, None)?)
     }

@@ -1,0 +1,111 @@
+//! The rows of the system relations that follow from the catalog alone, kept for later statements.
+//!
+//! A tool asks about one table after another. Without this, each question would compute the rows of all of them.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use arrow::record_batch::RecordBatch;
+use common::ids::Oid;
+use datafusion::error::Result;
+use functions::context::SessionSettings;
+use parking_lot::Mutex;
+use schema::built_in::definitions::SystemRelation;
+
+use crate::rows::Reading;
+
+/// Beside all of the information schema. The others are small, or tell what goes on.
+const OF_PG_CATALOG: &[&str] = &[
+    "pg_aggregate",
+    "pg_attrdef",
+    "pg_attribute",
+    "pg_cast",
+    "pg_class",
+    "pg_collation",
+    "pg_constraint",
+    "pg_depend",
+    "pg_description",
+    "pg_enum",
+    "pg_index",
+    "pg_indexes",
+    "pg_inherits",
+    "pg_operator",
+    "pg_partitioned_table",
+    "pg_policy",
+    "pg_proc",
+    "pg_rewrite",
+    "pg_sequence",
+    "pg_tables",
+    "pg_trigger",
+    "pg_type",
+    "pg_views",
+];
+/// Of one relation, for different states or kinds of sessions.
+const VARIANTS_MAX: usize = 3;
+const BYTES_MAX: usize = 32 << 20;
+
+/// The last that was used comes first. A state's stamp is unique in the process, so all coordinators can share this.
+static KEPT: Mutex<VecDeque<Entry>> = Mutex::new(VecDeque::new());
+
+struct Entry {
+    relation: Oid,
+    stamp: u64,
+    binding_key: Arc<str>,
+    settings: SessionSettings,
+    rows: RecordBatch,
+    bytes: usize,
+}
+
+impl Entry {
+    /// Whether the rows are those that a statement would compute. Definitions are written for its search path and in its formats.
+    fn serves(&self, relation: Oid, reading: &Reading<'_>) -> bool {
+        let (own, other) = (&self.settings, &reading.system.settings);
+        (self.relation, self.stamp) == (relation, reading.catalog.stamp())
+            && self.binding_key == *reading.system.parameters.binding_key()
+            && (own.role, &own.session_user, &own.database, own.format) == (other.role, &other.session_user, &other.database, other.format)
+            && (&own.search_path, &own.barred_schemas, &own.new_labels) == (&other.search_path, &other.barred_schemas, &other.new_labels)
+            && own.temporary_schema == other.temporary_schema
+            && (own.temporary_schema.is_none() || own.backend_pid == other.backend_pid)
+            && Arc::ptr_eq(&own.types, &other.types)
+            && Arc::ptr_eq(&own.routines, &other.routines)
+    }
+}
+
+pub(super) fn is_kept(relation: &SystemRelation) -> bool {
+    match relation.schema.name {
+        "pg_catalog" => OF_PG_CATALOG.contains(&relation.name),
+        name => name == "information_schema",
+    }
+}
+
+/// All rows and columns of a relation that [`is_kept`].
+pub(super) fn rows(relation: Oid, reading: &Reading<'_>, compute: impl FnOnce() -> Result<RecordBatch>) -> Result<RecordBatch> {
+    {
+        let mut kept = KEPT.lock();
+        if let Some(entry) = kept.iter().position(|entry| entry.serves(relation, reading)).and_then(|at| kept.remove(at)) {
+            let rows = entry.rows.clone();
+            kept.push_front(entry);
+            return Ok(rows);
+        }
+    }
+    let rows = compute()?;
+    let entry = Entry {
+        relation,
+        stamp: reading.catalog.stamp(),
+        binding_key: Arc::clone(reading.system.parameters.binding_key()),
+        settings: reading.system.settings.clone(),
+        rows: rows.clone(),
+        bytes: rows.get_array_memory_size(),
+    };
+    if entry.bytes <= BYTES_MAX {
+        let (mut kept, mut variants, mut bytes) = (KEPT.lock(), 0, 0);
+        kept.push_front(entry);
+        kept.retain(|entry| {
+            variants += usize::from(entry.relation == relation);
+            let stays = (entry.relation != relation || variants <= VARIANTS_MAX) && bytes + entry.bytes <= BYTES_MAX;
+            bytes += if stays { entry.bytes } else { 0 };
+            stays
+        });
+    }
+    Ok(rows)
+}
