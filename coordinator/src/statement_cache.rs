@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use schema::schema_view::SchemaView;
 use schema::target_table::check_parameters;
 use sqlparser::ast::Statement;
-use syntax::literals::{self, Literal};
+use syntax::literals::{self, Lifted, Literal, Which};
 use syntax::parse::{ParsedStatement, Syntax, parse_statements};
 use types::value::text_input;
 
@@ -183,7 +183,16 @@ impl StatementCache {
     /// The statement that a text is without its literals, with their values: from the cache where it is. `None` when the text must be taken as it
     /// is, be it only to say what is wrong with it.
     pub fn get_or_parameterise(&self, session: &SessionState, text: &str) -> Option<(Arc<Prepared>, Vec<Datum>)> {
-        let lifted = literals::lift(text)?;
+        match literals::lift(text, Which::All) {
+            Some(all) if all.are_compared => self.of_template(session, all),
+            all => {
+                let by_key = all.and_then(|all| self.of_template(session, all));
+                by_key.or_else(|| self.of_template(session, literals::lift(text, Which::Compared)?))
+            }
+        }
+    }
+
+    fn of_template(&self, session: &SessionState, lifted: Lifted) -> Option<(Arc<Prepared>, Vec<Datum>)> {
         let declared = lifted.literals.iter().map(|literal| match literal {
             Literal::Int4(_) => Some(Scalar::Int4.into()),
             Literal::Int8(_) => Some(Scalar::Int8.into()),
@@ -197,7 +206,7 @@ impl StatementCache {
             None => {
                 tracing::debug!(version = %view.state().version(), "statement cache miss");
                 let log = key.log();
-                let binding = bind_lifted(session, &view, &key, &log);
+                let binding = bind_lifted(session, &view, &key, &log, lifted.are_compared);
                 if let Some(cached) = Cached::new(session, &view, &log, binding.as_deref(), binding.clone()) {
                     self.0.lock().lifted.insert(key, cached);
                 }
@@ -216,18 +225,26 @@ impl StatementCache {
     }
 }
 
-/// Binds a text without literals; `None` unless it is a read or change by key.
-fn bind_lifted(session: &SessionState, view: &Arc<SchemaView>, key: &CacheKey, log: &Arc<LookupLog>) -> Option<Arc<Binding>> {
+/// Binds a text without literals; `None` unless it is a read or change by key, or looks rows up by values that `are_compared`.
+fn bind_lifted(
+    session: &SessionState,
+    view: &Arc<SchemaView>,
+    key: &CacheKey,
+    log: &Arc<LookupLog>,
+    are_compared: bool,
+) -> Option<Arc<Binding>> {
     let parsed = parse_statements(&key.text).ok()?;
     let [statement] = parsed.as_slice() else { return None };
-    let binding = Binding::new(session, view, statement, key.declared.clone(), Some(log)).ok()?;
+    let binding = Arc::new(Binding::new(session, view, statement, key.declared.clone(), Some(log)).ok()?);
+    let looks_up =
+        || are_compared && !names_a_moment(&key.text) && Prepared::new(Arc::clone(view), Arc::clone(&binding)).looks_rows_up(session);
     // A literal is read by the fields of its interval, as '1' for `interval year`; a parameter is not.
-    let serves = binding.point.is_some()
-        && binding.bound.parameters.iter().all(|ty| ty.scalar != Scalar::Interval)
+    let serves = binding.bound.parameters.iter().all(|ty| ty.scalar != Scalar::Interval)
         && binding.denied.is_none()
         && statement.notices.is_empty()
-        && binding.bound.parameters.len() == key.declared.len();
-    serves.then(|| Arc::new(binding))
+        && binding.bound.parameters.len() == key.declared.len()
+        && (binding.point.is_some() || looks_up());
+    serves.then_some(binding)
 }
 
 /// Whether it is DDL, which is seldom sent twice and has large syntax trees: it would only push other statements out.

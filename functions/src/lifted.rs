@@ -53,6 +53,25 @@ pub(crate) struct LiftedFunction {
     collation: Option<Collation>,
 }
 
+/// What a planner may know of a call of a built-in function or operator.
+#[derive(Clone, Copy, Debug)]
+pub struct DescribedCall<'a> {
+    /// The name or symbol, without types.
+    pub name: &'a str,
+    pub args: &'a [Expr],
+    pub arg_types: &'a [SqlType],
+    pub result: SqlType,
+    /// That of the arguments, if it is not the database's.
+    pub collation: Option<Collation>,
+}
+
+/// The call that an expression is.
+pub fn described_call(expr: &Expr) -> Option<DescribedCall<'_>> {
+    let Expr::ScalarFunction(call) = expr else { return None };
+    let LiftedFunction { definition, arg_types, result, collation, .. } = call.func.inner().downcast_ref()?;
+    Some(DescribedCall { name: &definition.name, args: &call.args, arg_types, result: *result, collation: *collation })
+}
+
 impl std::fmt::Debug for Definition {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.key)

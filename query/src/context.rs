@@ -3,13 +3,19 @@
 use std::fmt;
 use std::sync::Arc;
 
+use catalog::objects::{Index, Table};
 use catalog::state::CatalogState;
+use common::error::Report;
+use common::ids::{GroupId, Oid, Timestamp};
 use functions::context::{CatalogLookup, SessionSettings};
 use rpc::directory::WorkerDirectory;
-use rpc::worker_api::Reading;
+use rpc::worker_api::{ReadAt, Reading};
 
 use crate::freshness::IndexFreshness;
 use crate::read_log::ReadLog;
+
+/// How long a statement waits for an asynchronous index before it reads the table instead.
+const INDEX_WAIT_MS: u32 = 2_000;
 
 /// A statement's surroundings. Found in DataFusion's session config as an extension.
 #[derive(Clone)]
@@ -27,6 +33,75 @@ pub struct StatementContext {
     pub kept: Option<Arc<dyn std::any::Any + Send + Sync>>,
     /// For functions that read the catalog, and for the system views.
     pub lookup: Option<Arc<dyn CatalogLookup>>,
+    /// Indexes that a row plan has tried: they match too much of their table, or are not fresh.
+    pub avoided_indexes: Vec<Oid>,
+    /// Joins sort their inputs, which can spill, and hold neither in memory.
+    pub merges_joins: bool,
+}
+
+impl StatementContext {
+    /// What reading takes.
+    pub fn reader(&self) -> Reader<'_> {
+        Reader {
+            catalog: &self.catalog,
+            committed: self.committed.as_deref(),
+            directory: &self.directory,
+            read: &self.read,
+            reads: self.reads.as_deref(),
+            freshness: self.freshness,
+        }
+    }
+}
+
+/// What it takes to read rows for a statement: the fields of [`StatementContext`] of the same names, which cost nothing to gather.
+#[derive(Clone, Copy)]
+pub struct Reader<'a> {
+    pub catalog: &'a CatalogState,
+    pub committed: Option<&'a CatalogState>,
+    pub directory: &'a Arc<dyn WorkerDirectory>,
+    pub read: &'a Reading,
+    pub reads: Option<&'a ReadLog>,
+    pub freshness: IndexFreshness,
+}
+
+impl Reader<'_> {
+    /// An index has no entries for row versions that were replaced before it was built; building one raises the table's epochs.
+    pub fn is_older_than(&self, index: &Index, table: &Table) -> bool {
+        let raised_at = || self.catalog.partition_map(table.storage).map(|map| map.raised_at);
+        let is_own = |committed: &CatalogState| committed.table(table.oid).is_some() && committed.table_of_storage(index.storage).is_none();
+        matches!(self.read.at, ReadAt::Snapshot(at) if Some(at) < raised_at()) || self.committed.is_some_and(is_own)
+    }
+
+    /// Whether the partitions of an index in these groups may answer the statement: an asynchronous index must have caught up.
+    pub async fn is_fresh(&self, index: &Index, groups: Vec<GroupId>) -> Result<bool, Report> {
+        if !index.is_asynchronous() {
+            return Ok(true);
+        }
+        // Entries are made at the commit: a transaction's own writes are not in the index yet.
+        // Nor are those of others that a serializable transaction's commit must see.
+        // Closed timestamps do not cover them, so a follower cannot tell how many it lacks.
+        if self.read.own.is_some() || self.reads.is_some() || self.read.may_follow {
+            return Ok(false);
+        }
+        let ReadAt::Snapshot(snapshot) = self.read.at else { return Ok(false) };
+        let at = match self.freshness {
+            IndexFreshness::Any => Timestamp::MIN,
+            IndexFreshness::Strong => snapshot,
+            IndexFreshness::Session(last) => last.min(snapshot),
+            IndexFreshness::Within(micros) => {
+                let then = catalog::oracle::physical_micros(snapshot) - i64::try_from(micros).unwrap_or(i64::MAX);
+                catalog::oracle::at_micros(then.max(0))
+            }
+        };
+        // However old its entries may be, it must have been complete once.
+        let at = at.max(Timestamp(Timestamp::MIN.0 + 1));
+        for group in groups {
+            if !self.directory.leader(group)?.index_fresh(self.catalog.version(), index.oid, index.storage, at, INDEX_WAIT_MS).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
 }
 
 impl fmt::Debug for StatementContext {

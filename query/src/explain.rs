@@ -8,7 +8,7 @@ use datafusion::physical_plan::buffer::BufferExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::filter::FilterExec;
-use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
+use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -32,7 +32,8 @@ use crate::optimizer::equivalences::VaryingExec;
 
 mod expressions;
 
-use expressions::{aggregate, logical, name, outputs, sort_keys, text, texts};
+use expressions::{aggregate, logical, outputs, sort_keys, text, texts};
+pub use expressions::{literal, name};
 
 /// The line that EXPLAIN begins with: the widest of the plan's routes.
 pub fn route_line(plan: &Arc<dyn ExecutionPlan>) -> String {
@@ -194,6 +195,11 @@ fn rarer_operator(plan: &Arc<dyn ExecutionPlan>) -> String {
         let on = join.on().iter().map(|(l, r)| format!("{} = {}", text(l), text(r))).collect::<Vec<_>>().join(" AND ");
         let filter = written_condition(join.filter()).map(|f| format!(" AND {}", text(f))).unwrap_or_default();
         return format!("HashJoin ({}): {on}{filter}", join.join_type().to_string().to_lowercase());
+    }
+    if let Some(join) = plan.downcast_ref::<SortMergeJoinExec>() {
+        let on = join.on().iter().map(|(l, r)| format!("{} = {}", text(l), text(r))).collect::<Vec<_>>().join(" AND ");
+        let filter = written_condition(join.filter().as_ref()).map(|f| format!(" AND {}", text(f))).unwrap_or_default();
+        return format!("MergeJoin ({}): {on}{filter}", join.join_type().to_string().to_lowercase());
     }
     if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() {
         let filter = written_condition(join.filter()).map(|f| format!(": {}", text(f))).unwrap_or_default();

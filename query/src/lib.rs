@@ -12,6 +12,8 @@
 //! | [`scan`] | what a scan reads, as plain data, and the trait through which a worker serves it |
 //! | [`row_expression`], [`stored_expression`] | expressions over one row, without a plan; those that the catalog stores for indexes |
 //! | [`context`], [`freshness`], [`read_log`] | a statement's context, how fresh its index reads must be, and what a serializable transaction has read |
+//! | [`inverted`] | the tokens of GIN indexes |
+//! | [`table_sizes`] | about how many rows tables have |
 //! | [`errors`] | DataFusion's errors as reports |
 
 pub mod access;
@@ -21,6 +23,7 @@ pub mod errors;
 pub mod exec;
 pub mod explain;
 pub mod freshness;
+pub mod inverted;
 pub mod memory;
 pub mod optimizer;
 pub mod planner;
@@ -28,3 +31,4 @@ pub mod read_log;
 pub mod row_expression;
 pub mod scan;
 pub mod stored_expression;
+pub mod table_sizes;

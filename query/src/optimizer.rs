@@ -6,6 +6,7 @@
 //! - Properties of columns that DataFusion would infer wrongly are hidden from it: `functional_dependencies`, `equivalences`.
 //! - `decorrelation` and `correlated_names` turn correlated subqueries into joins. Any other becomes a dependent join (`apply`), which runs only for the
 //!   outer rows that need it (`apply_placement`).
+//! - `build_sides` chooses which input of a join is held in memory.
 //! - Evaluating a batch at a time would compute operands for rows that AND, OR and CASE exclude. [`short_circuit`] guards those that may fail or have side
 //!   effects. Calls that wait (advisory locks, `pg_sleep`) are computed before the expression that contains them; `waiting_calls` keeps such rows from them.
 //!
@@ -13,6 +14,7 @@
 
 pub(crate) mod apply;
 pub(crate) mod apply_placement;
+pub(crate) mod build_sides;
 pub(crate) mod correlated_names;
 pub(crate) mod decorrelation;
 pub(crate) mod equivalences;
@@ -22,6 +24,6 @@ pub(crate) mod join_keys;
 pub(crate) mod projection_placement;
 pub(crate) mod rules;
 pub mod short_circuit;
-pub(crate) mod simplify;
+pub mod simplify;
 pub(crate) mod sort_order;
 pub(crate) mod waiting_calls;

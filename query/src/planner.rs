@@ -1,12 +1,16 @@
 //! A coordinator's way from a bound plan to batches.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use common::datum::Datum;
 use common::error::{Report, SqlError};
+use common::ids::RelationId;
 use common::interrupt;
 use common::types::SqlType;
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{ParamValues, ScalarValue};
+use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
@@ -17,8 +21,10 @@ use functions::context::CatalogExtension;
 use functions::effects::plan_has_part;
 use functions::{large_values, resolve};
 use futures::StreamExt;
+use futures::future::join_all;
 use rpc::worker_api::BatchStream;
 
+use crate::access::table::PartitaTable;
 use crate::context::StatementContext;
 use crate::errors::report;
 use crate::exec::apply::QueryPlanner;
@@ -29,9 +35,12 @@ use crate::memory;
 use crate::optimizer::decorrelation;
 use crate::optimizer::rules;
 use crate::optimizer::simplify::check_constants;
+use crate::table_sizes::TableSizes;
 
 /// Bytes that a merge of ordered streams may read ahead.
 const READ_AHEAD_BYTES: usize = 4 << 20;
+/// A merge join does not limit its batches in bytes.
+const MERGED_BATCH_ROWS: usize = 128;
 
 /// One shared, trimmed session state.
 #[derive(Debug)]
@@ -40,6 +49,7 @@ pub struct Planner {
     analyzer: Analyzer,
     /// The rules for a plan that is optimised but for its parameters.
     simplifier: Arc<Optimizer>,
+    pub sizes: Arc<TableSizes>,
 }
 
 impl Planner {
@@ -57,17 +67,17 @@ impl Planner {
         options.execution.skip_physical_aggregate_schema_check = true;
         // In place of a sort that is not needed, at most this much is read ahead.
         options.execution.sort_pushdown_buffer_capacity = READ_AHEAD_BYTES;
-        let simplifier = Arc::new(rules::simplifier());
+        let (simplifier, sizes) = (Arc::new(rules::simplifier()), Arc::default());
         let state = SessionStateBuilder::new()
             .with_config(config)
             .with_runtime_env(memory::runtime())
             .with_analyzer_rules(Vec::new())
             .with_optimizer_rules(yielding::checked_logical(rules::logical()?))
             .with_query_planner(Arc::new(QueryPlanner::new(Arc::clone(&simplifier))))
-            .with_physical_optimizer_rules(yielding::checked_physical(rules::physical()?))
+            .with_physical_optimizer_rules(yielding::checked_physical(rules::physical(&sizes)?))
             .with_physical_optimizer_rule(Arc::new(LimitBatches))
             .build();
-        Ok(Self { state, analyzer: rules::analyzer(), simplifier })
+        Ok(Self { state, analyzer: rules::analyzer(), simplifier, sizes })
     }
 
     fn state_for(&self, context: &Arc<StatementContext>) -> SessionState {
@@ -80,6 +90,10 @@ impl Planner {
 
     fn config_for(&self, context: &Arc<StatementContext>) -> SessionConfig {
         let mut config = self.state.config().clone().with_extension(Arc::clone(context));
+        if context.merges_joins {
+            config.options_mut().optimizer.prefer_hash_join = false;
+            config = config.with_batch_size(MERGED_BATCH_ROWS);
+        }
         let extensions = &mut config.options_mut().extensions;
         extensions.insert(context.settings.clone());
         if let Some(lookup) = &context.lookup {
@@ -124,6 +138,8 @@ impl Planner {
 
     /// The operators.
     pub async fn physical(&self, plan: &LogicalPlan, context: &Arc<StatementContext>) -> Result<Arc<dyn ExecutionPlan>, Report> {
+        let reader = context.reader();
+        join_all(joined_tables(plan, context).into_iter().map(|table| self.sizes.rows(&reader, table))).await;
         let state = self.state_for(context);
         state.query_planner().create_physical_plan(plan, &state).await.map_err(|e| report(&e))
     }
@@ -136,6 +152,33 @@ impl Planner {
             Ok(futures::stream::iter(streams).flatten().map(|batch| batch.map_err(|e| report(&e))).boxed())
         })
     }
+}
+
+/// Whether a plan joins by keys.
+pub fn has_keyed_join(plan: &LogicalPlan) -> bool {
+    let mut found = false;
+    let _never_fails = plan.apply_with_subqueries(|node| {
+        found |= matches!(node, LogicalPlan::Join(join) if !join.on.is_empty());
+        Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    });
+    found
+}
+
+/// The tables of a plan that joins.
+fn joined_tables(plan: &LogicalPlan, context: &StatementContext) -> BTreeSet<RelationId> {
+    let mut tables = BTreeSet::new();
+    if has_keyed_join(plan) {
+        let _never_fails = plan.apply_with_subqueries(|node| {
+            if let LogicalPlan::TableScan(scan) = node
+                && let Ok(provider) = source_as_provider(&scan.source)
+                && let Some(table) = provider.downcast_ref::<PartitaTable>().and_then(|table| context.catalog.table(table.oid()))
+            {
+                tables.insert(table.storage);
+            }
+            Ok(TreeNodeRecursion::Continue)
+        });
+    }
+    tables
 }
 
 /// Whether an optimised plan means the same at another time: optimising computes functions such as now().
@@ -208,6 +251,7 @@ mod tests {
         let expected = [
             "own_recursion",
             "keep_call_order",
+            "build_smaller_sides",
             "colocate",
             "OutputRequirements",
             "aggregate_statistics",

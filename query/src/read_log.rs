@@ -36,6 +36,11 @@ impl ReadLog {
         self.add(group, partition, relation, None, range.lo, range.hi);
     }
 
+    /// Notes that a range of a local index was looked at, and the rows that it stands for.
+    pub fn add_entries(&self, group: GroupId, partition: PartitionRef, index: RelationId, table: RelationId, range: KeyRange) {
+        self.add(group, partition, index, Some(table), range.lo, range.hi);
+    }
+
     /// Notes that a scan reads a piece.
     pub fn add_piece(&self, group: GroupId, spec: &ScanSpec, piece: &ScanPiece) {
         let (relation, rows_of) = match spec.access {

@@ -54,7 +54,7 @@ impl RowExpression {
         settings: &SessionSettings,
         lookup: Arc<dyn CatalogLookup>,
     ) -> Result<Self, Report> {
-        Self::compiled(expr, rows, parameters, ty, &execution_props(settings, Some(lookup)))
+        Self::compiled(expr, rows, parameters, ty, || execution_props(settings, Some(lookup)))
     }
 
     /// Compiles `expr`, whose columns are `<qualifier>.<i>` for the `rows` given, and whose placeholders have the `parameters`' types. `ty` is the
@@ -66,7 +66,7 @@ impl RowExpression {
         ty: SqlType,
         settings: &SessionSettings,
     ) -> Result<Self, Report> {
-        Self::compiled(expr, rows, parameters, ty, &execution_props(settings, None))
+        Self::compiled(expr, rows, parameters, ty, || execution_props(settings, None))
     }
 
     fn compiled(
@@ -74,7 +74,7 @@ impl RowExpression {
         rows: &[(&str, &[SqlType])],
         parameters: &[SqlType],
         ty: SqlType,
-        props: &ExecutionProps,
+        props: impl FnOnce() -> ExecutionProps,
     ) -> Result<Self, Report> {
         let resolve = |column: &Column| -> Option<Source> {
             let qualifier = column.relation.as_ref().map(TableReference::table)?;
@@ -115,7 +115,7 @@ impl RowExpression {
         }
         let schema = DFSchema::new_with_metadata(fields, std::collections::HashMap::new()).map_err(|e| crate::errors::report(&e))?;
         let physical =
-            create_physical_expr(&expr, &schema, props, &PhysicalPlanningContext::default()).map_err(|e| crate::errors::report(&e))?;
+            create_physical_expr(&expr, &schema, &props(), &PhysicalPlanningContext::default()).map_err(|e| crate::errors::report(&e))?;
         let expression = Self { compiled: Compiled::Computed { schema: Arc::clone(schema.inner()), inputs, expr: physical }, ty };
         let is_constant = names.is_empty() && !is_volatile(&expr)?;
         if is_constant {
@@ -195,7 +195,8 @@ pub fn is_volatile(expr: &Expr) -> Result<bool, Report> {
     Ok(found)
 }
 
-fn execution_props(settings: &SessionSettings, lookup: Option<Arc<dyn CatalogLookup>>) -> ExecutionProps {
+/// What functions find when they are compiled: the settings, and the catalog for an expression that does not outlive its statement.
+pub fn execution_props(settings: &SessionSettings, lookup: Option<Arc<dyn CatalogLookup>>) -> ExecutionProps {
     let mut options = ConfigOptions::new();
     // Compiled expressions live in the statement cache, and must not keep the types of an old catalog alive. No kernel reads them.
     options.extensions.insert(SessionSettings { types: Arc::default(), ..settings.clone() });

@@ -10,6 +10,7 @@ use crate::error::RpcError;
 use crate::handover_api::{HandoverReply, HandoverRequest};
 use crate::host_api::Members;
 use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
+use crate::reads::{ReadRequest, ReadResponse};
 use crate::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
     LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadContext,
@@ -87,6 +88,7 @@ calls! {
     WorkerApi, WorkerCall, WorkerReply, Fragments;
     Get get(request: GetRequest) -> Vec<Option<FoundRow>>;
     Range range(request: RangeRequest) -> RangeResponse;
+    Read read(request: ReadRequest) -> ReadResponse;
     Lock lock(request: LockRequest) -> Vec<LockedRow>;
     LockToWrite lock_to_write(request: LockRequest) -> Vec<LockedRow>;
     LockTable lock_table(request: LockTableRequest) -> ();
@@ -149,6 +151,7 @@ impl WorkerCall {
         match self {
             Self::Get { request } => Some(&request.context),
             Self::Range { request } => Some(&request.context),
+            Self::Read { request } => Some(&request.context),
             _ => None,
         }
     }

@@ -3,6 +3,7 @@
 //! | module | contents |
 //! | --- | --- |
 //! | [`worker_api`] | what a group's leader does for coordinators and other groups |
+//! | [`reads`] | the messages of its batched lookups |
 //! | [`handover_api`] | what it does when partitions move, split or merge |
 //! | [`catalog_api`] | what the catalog does for everybody |
 //! | [`coordinator_api`] | what a coordinator does for other coordinators |
@@ -25,5 +26,6 @@ pub mod handover_api;
 pub mod host_api;
 pub mod identity;
 pub mod locks;
+pub mod reads;
 pub mod route;
 pub mod worker_api;

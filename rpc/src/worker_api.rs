@@ -42,6 +42,7 @@ use serde::{Deserialize, Serialize};
 use crate::handover_api::{HandoverReply, HandoverRequest};
 use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockWaiter, WaitTicket};
 pub use crate::locks::{LockMode, LockWait, WaitLimit};
+use crate::reads::{ReadRequest, ReadResponse};
 
 /// The answer to a call: an error is what the client may see.
 pub type Answer<T> = Result<T, Report>;
@@ -490,6 +491,8 @@ pub trait WorkerApi: Send + Sync {
     async fn get(&self, request: GetRequest) -> Answer<Vec<Option<FoundRow>>>;
     /// A short scan.
     async fn range(&self, request: RangeRequest) -> Answer<RangeResponse>;
+    /// Many lookups in one table or index. Protocol 4.
+    async fn read(&self, request: ReadRequest) -> Answer<ReadResponse>;
     /// Runs a fragment.
     async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream>;
     /// Locks rows.

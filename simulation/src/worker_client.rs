@@ -9,6 +9,7 @@ use rpc::directory::WorkerDirectory;
 use rpc::error::RpcError;
 use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
+use rpc::reads::{ReadRequest, ReadResponse};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
     LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadAt, StorageTask,
@@ -84,6 +85,11 @@ impl WorkerApi for Client {
     async fn range(&self, mut request: RangeRequest) -> Answer<RangeResponse> {
         request.context.at = self.read_at(request.context.at);
         self.call("range", |worker| async move { worker.range(request).await }).await
+    }
+
+    async fn read(&self, mut request: ReadRequest) -> Answer<ReadResponse> {
+        request.context.at = self.read_at(request.context.at);
+        self.call("read", |worker| async move { worker.read(request).await }).await
     }
 
     async fn fragment(&self, mut request: FragmentRequest) -> Answer<BatchStream> {

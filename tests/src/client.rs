@@ -24,6 +24,8 @@ const USER: &str = "postgres";
 pub struct Address {
     pub port: u16,
     pub database: String,
+    /// The value of `partita.executor` that clients connect with.
+    pub executor: Option<&'static str>,
 }
 
 impl Address {
@@ -31,6 +33,12 @@ impl Address {
     pub fn dsn(&self) -> String {
         format!("host=127.0.0.1 port={} user={USER} dbname={}", self.port, self.database)
     }
+}
+
+/// The executor that `PARTITA_TEST_EXECUTOR` forces on the logic and differential tests.
+pub fn forced_executor() -> Option<&'static str> {
+    let asked = std::env::var("PARTITA_TEST_EXECUTOR").ok()?;
+    Some(["auto", "row", "batch"].into_iter().find(|name| *name == asked).expect("PARTITA_TEST_EXECUTOR is auto, row or batch"))
 }
 
 /// What a server says of an error or a notice.
@@ -175,7 +183,7 @@ impl Client {
         let mut client = Self { stream, received, notices: Vec::new(), notifications: Vec::new(), status: b'I', key: (0, 0) };
         let mut message = BytesMut::new();
         let parameters = [("user", USER), ("database", &address.database), ("application_name", "tests"), ("client_encoding", "UTF8")];
-        frontend::startup_message(parameters, &mut message)?;
+        frontend::startup_message(parameters.into_iter().chain(address.executor.map(|name| ("partita.executor", name))), &mut message)?;
         client.stream.write_all(&message)?;
         client.answers()?;
         Ok(client)

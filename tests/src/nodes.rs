@@ -111,7 +111,7 @@ impl Nodes {
             role,
             data: self.directory.join(data),
             rpc: format!("{}.{}:{RPC_PORT}", self.subnet, at + 1),
-            address: Address { port, database: "postgres".to_owned() },
+            address: Address { port, database: "postgres".to_owned(), executor: None },
             arguments: arguments.iter().map(|argument| (*argument).to_owned()).collect(),
             process: None,
             log_start: 0,

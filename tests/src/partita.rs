@@ -60,7 +60,7 @@ pub fn start(arguments: &[&str], environment: &[(&str, &str)], log: &Path) -> Re
 /// From `psql -h 127.0.0.1 -p PORT -U postgres`.
 pub fn client_address(told: &str) -> Address {
     let port = told.split_once(" -p ").and_then(|(_, rest)| rest.split(' ').next()).and_then(|port| port.parse().ok());
-    Address { port: port.unwrap_or_else(|| panic!("no port in {told:?}")), database: DATABASE.to_owned() }
+    Address { port: port.unwrap_or_else(|| panic!("no port in {told:?}")), database: DATABASE.to_owned(), executor: None }
 }
 
 /// The one process of `partita start`. Dropping it kills it; its directory stays.

@@ -41,7 +41,7 @@ impl Postgres {
             command.args(["-c", setting]);
         }
         let mut server = Self {
-            address: Address { port, database: "postgres".to_owned() },
+            address: Address { port, database: "postgres".to_owned(), executor: None },
             process: Process::start(&mut command, &directory.path().join("log")),
             directory,
         };

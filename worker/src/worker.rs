@@ -15,6 +15,7 @@ use rpc::catalog_api::CatalogApi;
 use rpc::directory::WorkerDirectory;
 use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
+use rpc::reads::{ReadRequest, ReadResponse};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
     LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, StorageTask,
@@ -187,6 +188,10 @@ impl WorkerApi for Worker {
 
     async fn range(&self, request: RangeRequest) -> Answer<RangeResponse> {
         Ok(self.core.range(request).await?)
+    }
+
+    async fn read(&self, request: ReadRequest) -> Answer<ReadResponse> {
+        Ok(self.core.read_spans(request).await?)
     }
 
     async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream> {

@@ -14,6 +14,7 @@ use futures::future::BoxFuture;
 use crate::constraints::foreign_keys;
 use crate::locks::for_update;
 use crate::prepared::Prepared;
+use crate::read::by_rows::Wanted;
 use crate::read::select;
 use crate::redaction::redact;
 use crate::result::{Rows, StatementResult};
@@ -153,10 +154,8 @@ pub(crate) async fn execute_bound(
     {
         return Ok(result);
     }
-    if let Some(range) = prepared.range.as_ref().filter(|_| !session.wants_batches)
-        && let Some(result) = Box::pin(range.execute(session, prepared, parameters)).await?
-    {
-        return Ok(result);
+    if let (BoundStatement::Query { query, .. }, false) = (&prepared.bound.statement, session.wants_batches) {
+        return select::execute(session, prepared, query, parameters, Wanted::Rows).await;
     }
     execute_by_plan(session, prepared, &prepared.bound.statement, parameters).await
 }
@@ -176,7 +175,7 @@ pub(crate) async fn execute_by_plan(
         return Box::pin(change.run(session, prepared, &view, parameters)).await;
     }
     match statement {
-        BoundStatement::Query { query: bound, .. } => select::execute(session, prepared, bound, parameters).await,
+        BoundStatement::Query { query: bound, .. } => select::execute(session, prepared, bound, parameters, Wanted::Batches).await,
         // The rows of several tables collide.
         BoundStatement::Insert(bound) if bound.on_conflict.is_some() && is_divided(prepared, bound.target) => {
             Box::pin(modifying_ctes::execute(session, prepared, &[], statement, parameters)).await

@@ -8,19 +8,23 @@ use binder::bound::{BoundParts, BoundStatement, ExplainFormat, OutputColumn};
 use common::datum::Datum;
 use common::error::Report;
 use datafusion::logical_expr::LogicalPlan;
-use futures::StreamExt;
+use futures::TryStreamExt;
 use query::access::paths::{Route, RouteKind};
 use query::explain::{lines, route_text};
+use rpc::worker_api::WaitLimit;
 use sqlparser::ast::Statement;
 
 use crate::execute;
 use crate::point::PointPlan;
 use crate::prepared::Prepared;
+use crate::read::by_rows::{self, Answer, ByRows, Wanted};
 use crate::read::local_rows::Given;
-use crate::read::select::statement_context;
+use crate::read::select::{avoiding, statement_context};
+use crate::result::stream::ResultStream;
 use crate::result::{Rows, RowsTag, StatementResult};
-use crate::session::SessionState;
 use crate::session::prepared_statements::prepared_with_values;
+use crate::session::{RunPlan, SessionState};
+use crate::stale_map::is_stale;
 
 mod formats;
 
@@ -80,7 +84,7 @@ async fn parts_lines(
     parameters: &[Datum],
 ) -> Result<Vec<String>, Report> {
     let context = statement_context(session, &prepared.view).await?;
-    let mut given = Given::new(context, &prepared.bound.parameters, parameters);
+    let mut given = Given::new(context, prepared, parameters);
     for part in &parts.parts {
         given.add(&part.rows, &part.types, &[])?;
     }
@@ -116,7 +120,11 @@ async fn analyze_change(
             session.observed_plan = Some(Arc::default());
             let result = execute::execute_by_plan(session, prepared, statement, parameters).await;
             let plan = session.observed_plan.take().and_then(|slot| slot.lock().take());
-            let mut text = plan.map(|plan| lines(&plan, true)).unwrap_or_default();
+            let mut text = match plan {
+                Some(RunPlan::Rows(text)) => text,
+                Some(RunPlan::Batches(plan)) => lines(&plan, true),
+                None => Vec::new(),
+            };
             text.insert(text.len().min(1), verb(statement).unwrap_or_default().to_owned());
             (text, result?)
         }
@@ -184,30 +192,44 @@ async fn plan_lines(
     parameters: &[Datum],
     statement: &BoundStatement,
 ) -> Result<Vec<String>, Report> {
-    let context = statement_context(session, &prepared.view).await?;
-    let planner = &session.coordinator.planner;
-    let types = &prepared.bound.parameters;
-    let mut optimised = planner.optimise(plan, &context)?;
-    if !types.is_empty() && parameters.len() == types.len() {
-        optimised = planner.bind_parameters(optimised, types, parameters, &context)?;
-    }
-    let physical = planner.physical(&optimised, &context).await?;
-    let mut took = None;
-    let mut rows = 0;
+    let mut context = statement_context(session, &prepared.view).await?;
     if analyze {
-        let start = session.coordinator.clock.monotonic();
-        let mut stream = planner.execute(Arc::clone(&physical), &context)?;
-        while let Some(batch) = stream.next().await {
-            rows += batch?.num_rows();
-        }
-        took = Some(session.coordinator.clock.monotonic().saturating_sub(start));
+        session.hosts.catalog.prefetch(plan, &context).await;
+    } else {
+        // Nobody sees what the trial reads, so it neither waits for a table nor counts at the commit.
+        let trial = Arc::make_mut(&mut context);
+        (trial.reads, trial.read.wait) = (None, trial.read.wait.with_limit(WaitLimit::No));
     }
-    let mut text = lines(&physical, analyze);
+    let clock = &session.coordinator.clock;
+    let (mut start, wanted) = (clock.monotonic(), if analyze { Wanted::Analysis } else { Wanted::Trial });
+    let answer = match ByRows::of(session, prepared, plan, (&prepared.bound.parameters, parameters), wanted) {
+        Some(by_rows) => by_rows.run(session, &context).await,
+        None => Ok(Answer::Declined(Vec::new())),
+    };
+    let (mut text, rows) =
+        match answer.or_else(|error| if analyze || is_stale(&error) { Err(error) } else { Ok(Answer::Declined(Vec::new())) })? {
+            Answer::Rows(rows, text) => (text.unwrap_or_default(), count(by_rows::batches(rows)?).await?),
+            Answer::Declined(avoided) => {
+                let (context, planner, types) = (avoiding(&context, avoided), &session.coordinator.planner, &prepared.bound.parameters);
+                let mut optimised = planner.optimise(plan, &context)?;
+                if !types.is_empty() && parameters.len() == types.len() {
+                    optimised = planner.bind_parameters(optimised, types, parameters, &context)?;
+                }
+                let physical = planner.physical(&optimised, &context).await?;
+                start = clock.monotonic();
+                let rows = if analyze { count(planner.execute(Arc::clone(&physical), &context)?).await? } else { 0 };
+                (lines(&physical, analyze), rows)
+            }
+        };
     if let Some(verb) = verb(statement) {
         text.insert(1, verb.to_owned());
     }
-    if let Some(took) = took {
-        push_totals(&mut text, &rows.to_string(), took);
+    if analyze {
+        push_totals(&mut text, &rows.to_string(), clock.monotonic().saturating_sub(start));
     }
     Ok(text)
+}
+
+async fn count(batches: ResultStream) -> Result<usize, Report> {
+    batches.try_fold(0, |rows, batch| std::future::ready(Ok(rows + batch.num_rows()))).await
 }

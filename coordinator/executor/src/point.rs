@@ -13,7 +13,7 @@
 //! general path takes it.
 //!
 //! `select`, `insert` and `change` each build and run one kind of template, with `planner`, `key` and `expression`. `partitioned` picks the partition of a
-//! declaratively partitioned table first, and `range` reads a few neighbouring rows.
+//! declaratively partitioned table first.
 
 mod change;
 mod expression;
@@ -21,7 +21,6 @@ mod insert;
 mod key;
 mod partitioned;
 mod planner;
-pub(crate) mod range;
 mod row_lock;
 mod select;
 

@@ -1,4 +1,4 @@
-//! A statement that was parsed and bound, with everything that can be done once: its result columns, its point template, its optimised plan.
+//! A statement that was parsed and bound, with everything that can be done once: its result columns, its point template, its row plans, its optimised plan.
 //!
 //! The [`Binding`] outlives changes of the catalog that do not concern it (the statement cache); a [`Prepared`] pairs it with one state to run against.
 
@@ -20,7 +20,7 @@ use syntax::parse::ParsedStatement;
 use crate::constraints::foreign_keys;
 use crate::footprint::Footprint;
 use crate::point::PointPlan;
-use crate::point::range::RangeSelect;
+use crate::read::by_rows::{ByRows, RowPlanCache, Wanted};
 use crate::session::SessionState;
 use crate::session::set_statement::shown_name;
 use crate::{explain, triggers};
@@ -44,7 +44,7 @@ pub struct Binding {
     pub statement: ParsedStatement,
     pub bound: Bound,
     pub point: Option<PointPlan>,
-    pub range: Option<RangeSelect>,
+    pub(crate) row_plans: Arc<RowPlanCache>,
     /// Whether it writes tables that have foreign keys or triggers, or are referenced.
     pub has_consequences: bool,
     /// Whose rights it is bound with.
@@ -81,7 +81,6 @@ impl Binding {
         let columns: Arc<[OutputColumn]> = result_columns(&bound.statement).into();
         let has_triggers = triggers::concern(&bound.statement, view, &settings)?;
         let point = if has_triggers { None } else { PointPlan::plan(&bound, view, &settings)? };
-        let range = if point.is_none() { RangeSelect::plan(&bound, view, &settings)? } else { None };
         let has_consequences = has_triggers || foreign_keys::concerns(&bound.statement, view, &settings)?;
         let denied = privileges::refusal(view.state(), session.role(), &bound.accesses);
         let denied = denied.or_else(|| session.settings.restricted_view(view.state(), &bound.accesses));
@@ -93,7 +92,7 @@ impl Binding {
             statement: statement.clone(),
             bound,
             point,
-            range,
+            row_plans: Arc::default(),
             optimised: OnceLock::new(),
             footprint: OnceLock::new(),
             columns,
@@ -123,14 +122,14 @@ impl Prepared {
         }
     }
 
-    /// The same with other plans in the statement.
+    /// The same with rows filled into the plans of the statement.
     pub fn with_statement(&self, statement: BoundStatement) -> Self {
         let bound = Bound { statement, locking: Vec::new(), ..self.bound.clone() };
         let binding = Binding {
             statement: self.statement.clone(),
             bound,
             point: None,
-            range: None,
+            row_plans: Arc::clone(&self.row_plans),
             has_consequences: self.has_consequences,
             role: self.role,
             denied: None,
@@ -141,6 +140,17 @@ impl Prepared {
             temporary_schema: self.temporary_schema.clone(),
         };
         Self { view: Arc::clone(&self.view), binding: Arc::new(binding) }
+    }
+
+    /// Whether it has a row plan that reads tables, and scans none.
+    pub fn looks_rows_up(&self, session: &SessionState) -> bool {
+        let plan = match &self.bound.statement {
+            BoundStatement::Query { query, .. } => &query.plan,
+            BoundStatement::Update(update) => &update.source,
+            BoundStatement::Delete(delete) => &delete.source,
+            _ => return false,
+        };
+        ByRows::of(session, self, plan, (&[], &[]), Wanted::Rows).is_some_and(|by_rows| by_rows.looks_rows_up())
     }
 
     /// What it needs of the cluster.

@@ -44,7 +44,14 @@ use crate::session::statement_state::StatementState;
 use crate::triggers::firing::TransitionTables;
 
 /// Where a plan that ran is left for whoever wants to tell of it.
-pub type ObservedPlan = Arc<Mutex<Option<Arc<dyn ExecutionPlan>>>>;
+pub type ObservedPlan = Arc<Mutex<Option<RunPlan>>>;
+
+/// A plan that has run.
+pub enum RunPlan {
+    /// A row plan, as text.
+    Rows(Vec<String>),
+    Batches(Arc<dyn ExecutionPlan>),
+}
 
 /// A client's session.
 pub struct SessionState {

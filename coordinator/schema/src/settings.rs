@@ -5,6 +5,7 @@
 //! has its effect, or refuses the values that would need one.
 
 pub mod cluster;
+pub mod planning;
 mod registry;
 pub mod scope;
 mod values;
@@ -29,6 +30,7 @@ use types::format_settings::FormatSettings;
 use types::settings_text;
 use types::text::encodings::Charset;
 
+use self::planning::Planning;
 use self::registry::{Definition, Kind, REGISTRY, definition};
 pub use self::values::parse_bool;
 use self::values::{check, fixed, general, invalid, parse_duration, without_unit};
@@ -38,12 +40,14 @@ use crate::session_roles::{Identity, SessionRoles};
 /// A session's settings.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    values: BTreeMap<String, String>,
+    /// Shared, since each statement that reads the session has a copy.
+    values: Arc<BTreeMap<String, String>>,
     /// What RESET goes back to: the client's startup parameters.
-    defaults: BTreeMap<String, String>,
+    defaults: Arc<BTreeMap<String, String>>,
     format: FormatSettings,
     freshness: FreshnessSetting,
     read_staleness: Option<Duration>,
+    planning: Planning,
     /// Only in a copy that is made to be shown.
     cluster: Option<ClusterSettings>,
     search_path: Arc<[String]>,
@@ -128,11 +132,12 @@ impl Settings {
     /// A new session's settings.
     pub fn new(user: &str, database: &str) -> Self {
         let mut settings = Self {
-            values: BTreeMap::new(),
-            defaults: BTreeMap::new(),
+            values: Arc::default(),
+            defaults: Arc::default(),
             format: FormatSettings::default(),
             freshness: FreshnessSetting::Strong,
             read_staleness: None,
+            planning: Planning::DEFAULT,
             cluster: None,
             search_path: Arc::from([]),
             timeouts: Timeouts::default(),
@@ -185,6 +190,11 @@ impl Settings {
     /// The schemas that unqualified names are looked up in, in order.
     pub fn search_path(&self) -> &Arc<[String]> {
         &self.search_path
+    }
+
+    /// How plans are chosen.
+    pub fn planning(&self) -> Planning {
+        self.planning
     }
 
     /// What an asynchronous index must have seen; `last_commit` is the session's newest commit.
@@ -294,7 +304,7 @@ impl Settings {
 
     /// Records the value of a setting that the server's configuration decides.
     pub fn set_fixed(&mut self, name: &'static str, value: String) {
-        self.defaults.insert(name.to_owned(), value);
+        Arc::make_mut(&mut self.defaults).insert(name.to_owned(), value);
     }
 
     /// The database that the client asked for.
@@ -378,7 +388,7 @@ impl Settings {
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), Report> {
         let Some(known) = definition(name) else {
             if name.contains('.') {
-                self.values.insert(name.to_ascii_lowercase(), value.to_owned());
+                Arc::make_mut(&mut self.values).insert(name.to_ascii_lowercase(), value.to_owned());
                 return Ok(());
             }
             return Err(unknown(name));
@@ -393,7 +403,7 @@ impl Settings {
         }
         let value = check(known, &name.to_ascii_lowercase(), value, &self.format)?;
         self.refresh(known.name, &value)?;
-        self.values.insert(known.name.to_owned(), value);
+        Arc::make_mut(&mut self.values).insert(known.name.to_owned(), value);
         Ok(())
     }
 
@@ -413,8 +423,8 @@ impl Settings {
     pub fn set_default(&mut self, name: &str, value: &str) -> Result<(), Report> {
         self.set(name, value)?;
         let key = definition(name).map_or_else(|| name.to_ascii_lowercase(), |d| d.name.to_owned());
-        if let Some(value) = self.values.remove(&key) {
-            self.defaults.insert(key, value);
+        if let Some(value) = Arc::make_mut(&mut self.values).remove(&key) {
+            Arc::make_mut(&mut self.defaults).insert(key, value);
         }
         Ok(())
     }
@@ -432,16 +442,16 @@ impl Settings {
                 return Err(unknown(name));
             }
             // The name stays known.
-            match self.values.get_mut(&key) {
+            match Arc::make_mut(&mut self.values).get_mut(&key) {
                 Some(value) if !self.defaults.contains_key(&key) => value.clear(),
-                _ => drop(self.values.remove(&key)),
+                _ => drop(Arc::make_mut(&mut self.values).remove(&key)),
             }
             return Ok(());
         };
         if known.is_fixed() {
             return Err(fixed(known));
         }
-        self.values.remove(known.name);
+        Arc::make_mut(&mut self.values).remove(known.name);
         let value = self.show(known.name)?;
         self.refresh(known.name, &value)
     }
@@ -456,7 +466,7 @@ impl Settings {
     pub fn know(&mut self, name: &str) {
         let name = name.to_ascii_lowercase();
         if name.contains('.') && definition(&name).is_none() && !self.defaults.contains_key(&name) {
-            self.values.entry(name).or_default();
+            Arc::make_mut(&mut self.values).entry(name).or_default();
         }
     }
 
@@ -507,11 +517,12 @@ impl Settings {
             "default_transaction_deferrable" => self.default_modes.deferrable = value == "on",
             "idle_session_timeout" => self.timeouts.idle = bound(value),
             "idle_in_transaction_session_timeout" => self.timeouts.idle_in_transaction = bound(value),
+            _ if self.planning.set(name, value) => {}
             _ => return Ok(()),
         }
         let format = &self.format;
         self.binding_key = format!(
-            "{}|{}|{}|{}|{}|{}|{:?}|{:?}|{:?}|{:?}|{:?}",
+            "{}|{}|{}|{}|{}|{}|{:?}|{:?}|{:?}|{:?}|{:?}|{:?}",
             self.roles.current().oid,
             self.row_security,
             self.null_equals,
@@ -523,6 +534,7 @@ impl Settings {
             format.date_order,
             format.date_format,
             format.interval_style,
+            self.planning,
         )
         .into();
         Ok(())

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use async_trait::async_trait;
-use catalog::objects::{IndexScope, Maintenance, Partitioning, Table};
-use catalog::state::CatalogState;
-use common::ids::{Oid, Timestamp};
+use catalog::objects::{Partitioning, Table};
+use common::ids::Oid;
 use common::row::{ROW_KEY, ROW_VERSION};
 use common::types::{Scalar, SqlType};
 use datafusion::catalog::{Session, TableProvider};
@@ -16,11 +15,10 @@ use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableScan, TableSource, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::empty::EmptyExec;
-use rpc::worker_api::ReadAt;
 
 use crate::access::index_conditions::IndexConditions;
 use crate::access::partition_pruning;
-use crate::access::paths::{self, Access, GroupPieces, Structure};
+use crate::access::paths::{self, Access, Structure};
 use crate::access::table_tree::TableTree;
 use crate::context::StatementContext;
 use crate::distributed::layout::{Layout, streams};
@@ -30,9 +28,6 @@ use crate::exec::index_lookup::IndexLookupExec;
 use crate::exec::scan::{BucketOrder, ScanExec};
 use crate::freshness::IndexFreshness;
 use crate::scan::{AccessPath, MergeColumn, ScanColumn, ScanSpec};
-
-/// How long a statement waits for an asynchronous index before it reads the table instead.
-const INDEX_WAIT_MS: u32 = 2_000;
 
 /// A table in a plan.
 #[derive(Debug)]
@@ -60,6 +55,11 @@ impl PartitaTable {
         fields.push(Field::new(ROW_KEY, DataType::Binary, false));
         fields.push(Field::new(ROW_VERSION, DataType::UInt64, false));
         Self { oid: table.oid, name: table.name.clone(), schema: Arc::new(Schema::new(fields)), columns }
+    }
+
+    /// The table.
+    pub fn oid(&self) -> Oid {
+        self.oid
     }
 
     fn type_of(&self, name: &str) -> Option<SqlType> {
@@ -129,7 +129,7 @@ impl TableProvider for PartitaTable {
         }
         let limit = if filters.is_empty() { limit } else { None };
         for way in paths::choose(&statement.catalog, &table, &conditions).map_err(raise)? {
-            if !is_newer_than_snapshot(&way, &table, &statement) && is_fresh(&way, &statement).await? {
+            if is_usable(&way, &table, &statement).await? {
                 return plan(&statement, &table, way, columns, schema, limit);
             }
         }
@@ -137,44 +137,14 @@ impl TableProvider for PartitaTable {
     }
 }
 
-/// An index has no entries for row versions that were replaced before it was built; building one raises the table's epochs.
-fn is_newer_than_snapshot(way: &Access, table: &Table, statement: &StatementContext) -> bool {
-    let (Structure::LocalIndex(index) | Structure::GlobalIndex(index)) = &way.structure else { return false };
-    let raised_at = statement.catalog.partition_map(table.storage).map(|map| map.raised_at);
-    let is_own =
-        |committed: &Arc<CatalogState>| committed.table(table.oid).is_some() && committed.table_of_storage(index.storage).is_none();
-    matches!(statement.read.at, ReadAt::Snapshot(at) if Some(at) < raised_at) || statement.committed.as_ref().is_some_and(is_own)
-}
-
-/// Whether an access may answer the statement: an asynchronous index must have caught up.
-async fn is_fresh(way: &Access, statement: &StatementContext) -> Result<bool> {
-    let Structure::GlobalIndex(index) = &way.structure else { return Ok(true) };
-    let IndexScope::Global { maintenance: Maintenance::Async, .. } = &index.scope else { return Ok(true) };
-    // Entries are made at the commit: a transaction's own writes are not in the index yet.
-    // Nor are those of others that a serializable transaction's commit must see.
-    // Closed timestamps do not cover them, so a follower cannot tell how many it lacks.
-    if statement.read.own.is_some() || statement.reads.is_some() || statement.read.may_follow {
+/// Whether an access may answer the statement.
+async fn is_usable(way: &Access, table: &Table, statement: &StatementContext) -> Result<bool> {
+    let (Structure::LocalIndex(index) | Structure::GlobalIndex(index)) = &way.structure else { return Ok(true) };
+    let (reader, groups) = (statement.reader(), way.groups.iter().map(|pieces| pieces.group).collect());
+    if statement.avoided_indexes.contains(&index.oid) || reader.is_older_than(index, table) {
         return Ok(false);
     }
-    let ReadAt::Snapshot(snapshot) = statement.read.at else { return Ok(false) };
-    let at = match statement.freshness {
-        IndexFreshness::Any => Timestamp::MIN,
-        IndexFreshness::Strong => snapshot,
-        IndexFreshness::Session(last) => last.min(snapshot),
-        IndexFreshness::Within(micros) => {
-            let then = catalog::oracle::physical_micros(snapshot) - i64::try_from(micros).unwrap_or(i64::MAX);
-            catalog::oracle::at_micros(then.max(0))
-        }
-    };
-    // However old its entries may be, it must have been complete once.
-    let at = at.max(Timestamp(Timestamp::MIN.0 + 1));
-    for GroupPieces { group, .. } in &way.groups {
-        let leader = statement.directory.leader(*group).map_err(raise)?;
-        if !leader.index_fresh(statement.catalog.version(), index.oid, index.storage, at, INDEX_WAIT_MS).await.map_err(raise)? {
-            return Ok(false);
-        }
-    }
-    Ok(true)
+    reader.is_fresh(index, groups).await.map_err(raise)
 }
 
 fn plan(

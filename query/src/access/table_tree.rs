@@ -58,6 +58,11 @@ impl TableTree {
         provider_as_source(Arc::new(Self { oid: table.oid, name: table.name.clone(), schema: Arc::new(Schema::new(fields)), types }))
     }
 
+    /// The named table.
+    pub fn oid(&self) -> Oid {
+        self.oid
+    }
+
     /// The named table's name.
     pub(crate) fn name(&self) -> &str {
         &self.name

@@ -121,7 +121,7 @@ pub(super) fn aggregate(call: &AggregateFunctionExpr) -> String {
 }
 
 /// A name without what makes it unique.
-pub(super) fn name(of: &str) -> String {
+pub fn name(of: &str) -> String {
     // The names of hidden columns begin with the separator.
     let of = of.trim_start_matches(PLAN_NAME_SEPARATOR).split(PLAN_NAME_SEPARATOR).next().unwrap_or(of);
     if let Some((signature, args)) = of.split_once(";").and_then(|(head, rest)| Some((head, rest.split_once('(')?.1))) {
@@ -239,7 +239,7 @@ fn case(case: &CaseExpr) -> String {
 }
 
 /// A constant in SQL's form.
-fn literal(value: &ScalarValue) -> String {
+pub fn literal(value: &ScalarValue) -> String {
     if value.is_null() {
         return "NULL".to_owned();
     }

@@ -53,7 +53,7 @@ impl RequestSize {
 }
 
 /// The size of each value of a type; `None` when it varies.
-pub(crate) fn fixed_width(ty: &DataType) -> Option<usize> {
+pub fn fixed_width(ty: &DataType) -> Option<usize> {
     match ty {
         DataType::Null | DataType::Boolean => Some(1),
         DataType::FixedSizeBinary(width) => usize::try_from(*width).ok(),
@@ -73,7 +73,7 @@ fn span(offsets: &[i32], rows: Range<usize>) -> Range<usize> {
 }
 
 /// The size of some rows of a column.
-pub(crate) fn column_bytes(column: &dyn Array, rows: Range<usize>) -> usize {
+pub fn column_bytes(column: &dyn Array, rows: Range<usize>) -> usize {
     let count = rows.len();
     match column.data_type() {
         DataType::Utf8 => span(column.as_string::<i32>().value_offsets(), rows).len() + OFFSET_BYTES * count,

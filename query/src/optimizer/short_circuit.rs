@@ -62,6 +62,11 @@ pub fn condition(expr: Expr) -> Result<Expr> {
     has_truth(expr, true, NESTING_MAX)
 }
 
+/// An expression with its operands guarded.
+pub fn guarded(expr: Expr) -> Result<Expr> {
+    value(expr, NESTING_MAX)
+}
+
 /// A condition that holds where an expression has that truth value.
 fn has_truth(expr: Expr, truth: bool, nesting_left: usize) -> Result<Expr> {
     let Some(op) = chain_of(&expr) else { return value(if truth { expr } else { Expr::Not(Box::new(expr)) }, nesting_left) };

@@ -64,7 +64,7 @@ pub(crate) fn rewrite_expressions(
 }
 
 /// The value of an expression without columns.
-pub(crate) fn computed(expr: &Expr, props: &ExecutionProps) -> Result<Expr> {
+pub fn computed(expr: &Expr, props: &ExecutionProps) -> Result<Expr> {
     let (schema, one) = (DFSchema::empty(), RecordBatchOptions::new().with_row_count(Some(1)));
     let row = RecordBatch::try_new_with_options(Arc::clone(schema.inner()), Vec::new(), &one)?;
     let value = create_physical_expr(expr, &schema, props, &PhysicalPlanningContext::default())?.evaluate(&row)?;

@@ -25,7 +25,7 @@ impl Call {
     pub(crate) fn is_short(&self) -> bool {
         matches!(
             self,
-            Self::Worker { call: WorkerCall::Get { .. } | WorkerCall::Range { .. }, .. }
+            Self::Worker { call: WorkerCall::Get { .. } | WorkerCall::Range { .. } | WorkerCall::Read { .. }, .. }
                 | Self::Catalog { call: CatalogCall::Timestamps { .. }, .. }
         )
     }

@@ -137,6 +137,7 @@ fn effect_of(call: &WorkerCall) -> Effect {
         WorkerCall::Write { .. } | WorkerCall::Undo { .. } => Effect::OncePerLeader,
         WorkerCall::Get { .. }
         | WorkerCall::Range { .. }
+        | WorkerCall::Read { .. }
         | WorkerCall::LockWaits { .. }
         | WorkerCall::HeldLocks { .. }
         | WorkerCall::IndexFresh { .. }

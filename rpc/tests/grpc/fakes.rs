@@ -21,6 +21,7 @@ use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::host_api::Members;
 use rpc::identity::{CatalogPosition, ClusterId, RunId};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockOwner, LockTarget, LockWait, LockWaiter, WaitTicket};
+use rpc::reads::{ReadRequest, ReadResponse};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentPlan, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag,
     LockRequest, LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse,
@@ -159,6 +160,11 @@ impl WorkerApi for FakeWorker {
         self.note(&request);
         let row = FoundRow { version: Timestamp::MAX, row: Bytes::from_static(b"row") };
         Ok(RangeResponse { rows: vec![(Bytes::from_static(b"k"), row)], more: true })
+    }
+
+    async fn read(&self, request: ReadRequest) -> Answer<ReadResponse> {
+        self.note(&request);
+        Ok(ReadResponse::TooLarge)
     }
 
     async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream> {

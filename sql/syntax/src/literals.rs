@@ -6,9 +6,11 @@
 //! This is done on words, not on syntax, and so the template may mean something else, or nothing: `ORDER BY $1` orders by a value, `numeric($1)` is
 //! no type. A template is therefore tried only for statements that begin and look like the simplest ones (see [`lift`]), and who uses it must hold to two
 //! rules: it serves only where it binds to a read or a change of rows by key, and whenever anything is wrong with it the text itself is taken.
+//!
+//! Literals that are only compared keep their meaning as parameters, and hide no indexed expression. Such a template may serve any statement that looks rows up.
 
 /// Texts that are longer are not worth it.
-const TEXT_BYTES_MAX: usize = 1 << 10;
+const TEXT_BYTES_MAX: usize = 4 << 10;
 /// Literals of one text.
 const LITERALS_MAX: usize = 64;
 /// Words after which a number does not stand for its value, a literal is not an expression, or a parameter would mean something else: `cidr('…')` reads
@@ -32,56 +34,115 @@ pub struct Lifted {
     /// The text with `$1`, `$2`, … in the places of the literals.
     pub template: String,
     pub literals: Vec<Literal>,
+    /// Whether all of them are of [`Which::Compared`].
+    pub are_compared: bool,
 }
 
-/// Lifts the literals out of one statement; `None` when it has none, or is not of the simplest kind: SELECT, INSERT, UPDATE or DELETE without comments, parameters,
-/// escapes, and without clauses in which a number is a position.
-pub fn lift(text: &str) -> Option<Lifted> {
+/// Which literals are lifted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Which {
+    /// All. There must be no clause in which a number is a position.
+    All,
+    /// Those that are by themselves the right side of a comparison, a bound of BETWEEN, or an element of IN.
+    Compared,
+}
+
+/// What the words so far make of a literal that comes next.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Other,
+    Operand,
+    LowerBound,
+    AfterLowerBound,
+    AfterIn,
+    Element,
+    AfterElement,
+}
+
+impl Place {
+    fn after(self, token: &str, is_literal: bool) -> Self {
+        let is = |word: &str| token.eq_ignore_ascii_case(word);
+        match self {
+            _ if token.trim_ascii().is_empty() => self,
+            Self::LowerBound if is_literal => Self::AfterLowerBound,
+            Self::Element if is_literal => Self::AfterElement,
+            Self::AfterLowerBound if is("and") => Self::Operand,
+            Self::AfterIn if is("(") => Self::Element,
+            Self::AfterElement if is(",") => Self::Element,
+            _ if is("between") => Self::LowerBound,
+            _ if is("in") => Self::AfterIn,
+            _ if ["=", "<", "<=", ">", ">="].contains(&token) => Self::Operand,
+            _ => Self::Other,
+        }
+    }
+
+    /// Whether a literal here is compared, with this text behind it.
+    fn compares(self, literal: &Literal, behind: &str) -> bool {
+        let next = behind.trim_ascii_start().bytes().next();
+        let goes_on = next.is_some_and(|byte| is_of_operator(byte) || (byte == b':' && !matches!(literal, Literal::Unknown(_))));
+        matches!(self, Self::Operand | Self::LowerBound | Self::Element) && !goes_on
+    }
+}
+
+/// Lifts literals out of one statement; `None` when it has none, or is not of the simplest kind: SELECT, INSERT, UPDATE or DELETE without comments, parameters
+/// and escapes.
+pub fn lift(text: &str, which: Which) -> Option<Lifted> {
     if text.len() > TEXT_BYTES_MAX || !begins_simply(text) {
         return None;
     }
-    let mut lifted = Lifted { template: String::with_capacity(text.len() + 8), literals: Vec::new() };
-    let bytes = text.as_bytes();
-    let mut at = 0;
-    while let Some(&byte) = bytes.get(at) {
-        let end = match byte {
-            b'\'' => {
-                let (literal, end) = string(text, at)?;
+    let mut lifted = Lifted { template: String::with_capacity(text.len() + 8), literals: Vec::new(), are_compared: true };
+    let (mut at, mut place) = (0, Place::Other);
+    while at < text.len() {
+        let (literal, end) = token(text, at)?;
+        let (token, is_literal) = (&text[at..end], literal.is_some());
+        if which == Which::All && POSITIONAL.iter().any(|word| word.eq_ignore_ascii_case(token)) {
+            return None;
+        }
+        let is_compared = literal.as_ref().is_some_and(|literal| place.compares(literal, &text[end..]));
+        match literal.filter(|_| is_compared || which == Which::All) {
+            Some(literal) => {
                 lifted.push(literal)?;
-                at = end;
-                continue;
+                lifted.are_compared &= is_compared;
             }
-            b'0'..=b'9' => {
-                let end = run(bytes, at, |b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.'));
-                if let Some(literal) = integer(&text[at..end]) {
-                    lifted.push(literal)?;
-                    at = end;
-                    continue;
-                }
-                end
-            }
-            b'a'..=b'z' | b'A'..=b'Z' | b'_' | 0x80.. => {
-                let end = run(bytes, at, |b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'$') || b >= 0x80);
-                let is_prefix = bytes.get(end) == Some(&b'\'') || (bytes.get(end) == Some(&b'&') && end - at == 1);
-                if is_prefix || POSITIONAL.iter().any(|word| word.eq_ignore_ascii_case(&text[at..end])) {
-                    return None;
-                }
-                end
-            }
-            b'"' => at + 2 + text[at + 1..].find('"')?,
-            // A `.5`, or the number after a qualified name.
-            b'.' => run(bytes, at + 1, |b| b.is_ascii_alphanumeric()),
-            b'$' | b'\\' => return None,
-            b'-' if bytes.get(at + 1) == Some(&b'-') => return None,
-            b'/' if bytes.get(at + 1) == Some(&b'*') => return None,
-            // More than one statement, unless it ends the text.
-            b';' if !text[at + 1..].trim_ascii().is_empty() => return None,
-            _ => at + 1,
-        };
-        lifted.template.push_str(&text[at..end]);
-        at = end;
+            None => lifted.template.push_str(token),
+        }
+        (at, place) = (end, place.after(token, is_literal));
     }
     (!lifted.literals.is_empty()).then_some(lifted)
+}
+
+/// Where the token that begins at a place ends, with its value if it is a literal. `None`: the text is not simple.
+fn token(text: &str, at: usize) -> Option<(Option<Literal>, usize)> {
+    let bytes = text.as_bytes();
+    let end = match bytes[at] {
+        b'\'' => return string(text, at).map(|(literal, end)| (Some(literal), end)),
+        b'0'..=b'9' => {
+            let end = run(bytes, at, |b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.'));
+            return Some((integer(&text[at..end]), end));
+        }
+        b'a'..=b'z' | b'A'..=b'Z' | b'_' | 0x80.. => {
+            let end = run(bytes, at, |b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'$') || b >= 0x80);
+            let is_prefix = bytes.get(end) == Some(&b'\'') || (bytes.get(end) == Some(&b'&') && end - at == 1);
+            (!is_prefix).then_some(end)?
+        }
+        b'"' => at + 2 + text[at + 1..].find('"')?,
+        // A `.5`, or the number after a qualified name.
+        b'.' => run(bytes, at + 1, |b| b.is_ascii_alphanumeric()),
+        b'$' | b'\\' => return None,
+        byte if is_of_operator(byte) => {
+            let end = run(bytes, at, is_of_operator);
+            let has_comment = bytes[at..end].windows(2).any(|pair| pair == b"--" || pair == b"/*");
+            (!has_comment).then_some(end)?
+        }
+        // More than one statement, unless it ends the text.
+        b';' if !text[at + 1..].trim_ascii().is_empty() => return None,
+        _ => at + 1,
+    };
+    Some((None, end))
+}
+
+fn is_of_operator(byte: u8) -> bool {
+    b"+-*/<>=~!@#%^&|`?".contains(&byte)
 }
 
 fn begins_simply(text: &str) -> bool {
@@ -139,7 +200,7 @@ mod tests {
     use super::*;
 
     fn check(text: &str, template: &str, literals: &[Literal]) {
-        let lifted = lift(text).unwrap_or_else(|| panic!("{text} is not lifted"));
+        let lifted = lift(text, Which::All).unwrap_or_else(|| panic!("{text} is not lifted"));
         assert_eq!((lifted.template.as_str(), lifted.literals.as_slice()), (template, literals));
     }
 
@@ -168,6 +229,15 @@ mod tests {
     }
 
     #[test]
+    fn compared_literals_are_told_from_others() {
+        let text = "select 1, d->>'k' from t where d->>'k' = 'x' and a in (2, 3) and b between 4 and 5 and 6 < c and e >= 7 / 0 order by 1 limit 8";
+        let template = "select 1, d->>'k' from t where d->>'k' = $1 and a in ($2, $3) and b between $4 and $5 and 6 < c and e >= 7 / 0 order by 1 limit 8";
+        assert_eq!(lift(text, Which::Compared).map(|lifted| lifted.template).as_deref(), Some(template));
+        assert!(lift("select a from t where b = 1", Which::All).is_some_and(|lifted| lifted.are_compared));
+        assert!(lift("select a + 1 from t where b = 1", Which::All).is_some_and(|lifted| !lifted.are_compared));
+    }
+
+    #[test]
     fn what_is_not_simple_is_left_alone() {
         for text in [
             "select a from t order by 1",
@@ -183,7 +253,7 @@ mod tests {
             "create table t1 (a numeric(10, 2))",
             "explain select a from t where a = 1",
         ] {
-            assert_eq!(lift(text), None, "{text}");
+            assert_eq!(lift(text, Which::All), None, "{text}");
         }
         // Numbers of other forms stay where they are.
         check(

@@ -2,15 +2,18 @@
 //!
 //! A run takes a slice of the statements, one in `PARTITA_DIFFERENTIAL_SLICE` (default 40; 1 takes all), and fails when a difference appears that
 //! `differential/known.txt` does not name. `PARTITA_DIFFERENTIAL_SEED` chooses other statements, `PARTITA_DIFFERENTIAL_FILTER` those whose feature or
-//! text has a word; `PARTITA_DIFFERENTIAL_OUTPUT` names a file that all differences are written to.
+//! text has a word; `PARTITA_DIFFERENTIAL_OUTPUT` names a file that all differences are written to. Half of the statements run with the batch
+//! executor, unless `PARTITA_TEST_EXECUTOR` chooses one for all.
 //!
 //! `UPDATE=1 cargo test --workspace --test black_box differential::` runs all of the first seed's and writes the table into docs/compatibility.md.
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test fails by panicking, and tells what it counted")]
 
+mod access_paths;
+
 use std::fmt::Write;
 use std::path::PathBuf;
 
-use tests::client::{Address, Client};
+use tests::client::{Address, Client, forced_executor};
 use tests::differential::generate::{Source, statements, tables};
 use tests::differential::known::Known;
 use tests::differential::pipeline::{Outcome, run};
@@ -27,8 +30,8 @@ use tests::postgres::Postgres;
 const SLICE: u64 = 40;
 const FIRST_SEED: u64 = 1;
 const WORKERS: u32 = 3;
-/// How many connections send statements to Partita at a time.
-const CONNECTIONS: usize = 2;
+/// The connections that send statements to Partita at a time, by their executors.
+const EXECUTORS: [&str; 2] = ["auto", "batch"];
 /// What PostgreSQL may take for a statement.
 const STATEMENT_TIMEOUT: &str = "ALTER DATABASE differential SET statement_timeout = '3s'";
 /// Partita, which may be a debug build, has longer.
@@ -80,16 +83,18 @@ fn slice(all: &[Statement], seed: u64) -> Vec<&Statement> {
 
 /// Sessions that run side by side, each with a part of the statements.
 fn compare(statements: &[&Statement], postgresql: &Address, partita: &Address) -> Report {
-    let part = statements.len().div_ceil(CONNECTIONS).max(1);
-    let parts: Vec<&[&Statement]> = statements.chunks(part).collect();
+    let share = |first: usize| statements.iter().copied().skip(first).step_by(EXECUTORS.len()).collect();
+    let parts: Vec<Vec<&Statement>> = (0..EXECUTORS.len()).map(share).collect();
     let user_types = user_types(&mut Client::connect(postgresql).unwrap(), &mut Client::connect(partita).unwrap());
+    let executors = EXECUTORS.map(|executor| Address { executor: forced_executor().or(Some(executor)), ..partita.clone() });
     let outcomes: Vec<Vec<(Outcome, Outcome)>> = std::thread::scope(|scope| {
+        let sessions = parts.iter().zip(&executors);
         let running: Vec<_> =
-            parts.iter().map(|part| (scope.spawn(|| run(postgresql, part)), scope.spawn(|| run(partita, part)))).collect();
+            sessions.map(|(part, partita)| (scope.spawn(|| run(postgresql, part)), scope.spawn(|| run(partita, part)))).collect();
         running.into_iter().map(|(expected, found)| expected.join().unwrap().into_iter().zip(found.join().unwrap()).collect()).collect()
     });
     let mut report = Report { user_types, ..Report::default() };
-    for (statement, (expected, found)) in statements.iter().zip(outcomes.into_iter().flatten()) {
+    for (statement, (expected, found)) in parts.iter().flatten().zip(outcomes.into_iter().flatten()) {
         report.add(statement, &expected, &found);
     }
     report

@@ -50,7 +50,11 @@ const STREAMED: [(&str, &str); 15] = [
 ];
 
 /// These need all their rows at once, in a file.
-const SPILLED: [(&str, &str); 3] = [
+const SPILLED: [(&str, &str); 4] = [
+    (
+        "SELECT count(*) FROM (SELECT repeat(v, 10000) AS w FROM item OFFSET 1) a JOIN (SELECT repeat(v, 10000) AS w FROM item OFFSET 2) b USING (w)",
+        "2998",
+    ),
     ("SELECT count(*), left(min(w), 10) FROM (SELECT repeat(v, 10000) AS w FROM item ORDER BY 1 OFFSET 1) x", "2999|0000000002"),
     ("SELECT count(*), sum(octet_length(w)) FROM (SELECT repeat(v, 10000) AS w FROM item GROUP BY 1) x", "3000|300000000"),
     (
@@ -61,13 +65,12 @@ const SPILLED: [(&str, &str); 3] = [
 ];
 
 /// These need all their rows at once, in memory.
-const REFUSED: [&str; 8] = [
+const REFUSED: [&str; 7] = [
     "SELECT sum(octet_length(w)) FROM (SELECT string_agg(repeat(v, 100), '') OVER () AS w FROM item) x",
     "SELECT octet_length(string_agg(repeat(v, 10000), '')) FROM item",
     "SELECT cardinality(array_agg(repeat(v, 10000))) FROM item",
     "SELECT cardinality(array_agg(repeat(v, 10000) ORDER BY id)) FROM item",
     "SELECT max(w), max(n) FROM (SELECT w, count(*) OVER () AS n FROM (SELECT repeat(v, 10000) AS w FROM item OFFSET 1) y) x",
-    "SELECT count(*) FROM (SELECT repeat(v, 10000) AS w FROM item OFFSET 1) a JOIN (SELECT repeat(v, 10000) AS w FROM item OFFSET 2) b USING (w)",
     "WITH RECURSIVE r (n, w) AS (SELECT id, repeat(v, 10000) FROM item UNION SELECT n + 1, w FROM r WHERE n < 0) SELECT count(*) FROM r",
     "SELECT count(*) FROM (SELECT generate_series(1, 40000000 + id) FROM doc) x",
 ];

@@ -4,6 +4,9 @@
 //! in a shared PostgreSQL, a new process of Partita. A table without a clause has one partition on one worker, and 16 on three (but see [`NOT_SPREAD`]).
 //! On three workers, what the file leaves in its database must then survive pg_dump and psql ([`tests::logic::dump`]).
 //!
+//! The tables of these files are small, so that row plans answer most queries. Three workers therefore run with the batch executor. `PARTITA_TEST_EXECUTOR`
+//! chooses one executor for all; the files under `slt/partita` show plans, and choose for themselves.
+//!
 //! `nodes_3::FILE` runs on a new cluster of three replicated nodes: the files of [`REPLICATED`], or all with `PARTITA_LOGIC_NODES=all`.
 //!
 //! The files of SQLite's corpus ([`tests::sqlite_corpus`]), where they are there, are `workers_1::sqlite/FILE` and `workers_3::sqlite/FILE`.
@@ -16,7 +19,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use libtest_mimic::{Failed, Trial};
-use tests::client::Address;
+use tests::client::{Address, forced_executor};
 use tests::logic::{Engine, dump, run_file, update_file};
 use tests::nodes::Nodes;
 use tests::partita::Partita;
@@ -124,7 +127,7 @@ fn sqlite_trials() -> Vec<Trial> {
         for workers in WORKERS {
             let path = path.clone();
             trials.push(Trial::test(format!("workers_{workers}::sqlite/{name}"), move || {
-                passed(&on_partita(workers, |address| sqlite_corpus::run_file(&path, address, engine(&path, workers)))?)
+                passed(&on_partita(&path, workers, |address| sqlite_corpus::run_file(&path, address, engine(&path, workers)))?)
             }));
         }
     }
@@ -151,7 +154,7 @@ fn passed(differences: &[String]) -> Result<(), Failed> {
 }
 
 fn run_on_partita(path: &Path, workers: u32) -> Result<Vec<String>, String> {
-    on_partita(workers, |address| {
+    on_partita(path, workers, |address| {
         let differences = run_file(path, address, engine(path, workers));
         if is_dumped(path, workers) {
             dump::round_trip(address).map_err(|error| format!("{}\n{error}", differences.join("\n")))?;
@@ -171,10 +174,11 @@ fn engine(path: &Path, workers: u32) -> Engine {
 }
 
 /// Runs something on a new Partita. Gives the differences. `Err`: the server has crashed or panicked.
-fn on_partita(workers: u32, run: impl FnOnce(&Address) -> Result<Vec<String>, String>) -> Result<Vec<String>, String> {
+fn on_partita(path: &Path, workers: u32, run: impl FnOnce(&Address) -> Result<Vec<String>, String>) -> Result<Vec<String>, String> {
     let directory = tempfile::Builder::new().prefix("partita-tests-").tempdir().unwrap();
     let mut partita = Partita::start(directory.path(), workers)?;
-    let differences = run(partita.address())?;
+    let executor = forced_executor().or((workers > 1).then_some("batch")).filter(|_| !is_below(path, &[PARTITA_ONLY]));
+    let differences = run(&Address { executor, ..partita.address().clone() })?;
     let log = partita.process.log_end();
     if !partita.process.is_running() || log.contains("panicked at") {
         return Err(format!("the server has crashed or panicked:\n{log}\n{}", differences.join("\n")));

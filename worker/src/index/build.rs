@@ -114,23 +114,24 @@ impl Build<'_> {
                 continue;
             }
             let Some((version, row)) = self.newest(shard, self.table, &key).await? else { continue };
-            let Some(entry) = self.maker.entry(partition.id, &key, &row)? else { continue };
-            if entry.unique && !held.take_free(&LockKey::row(self.maker.storage, entry.key.clone()), LockMode::ForUpdate) {
-                later.push(key);
-                continue;
-            }
-            let existing = match comes.get(&entry.key) {
-                Some(other) => Some(Bytes::clone(other)),
-                None => self.newest(shard, self.maker.storage, &entry.key).await?.map(|(_, value)| table_key(&value)).transpose()?,
-            };
-            match existing {
-                Some(existing) if existing == key => {}
-                Some(existing) => {
-                    return Ok(Built::Duplicate(WriteOutcome::Duplicate { at: (0, 0), constraint: Some(self.maker.oid), existing }));
+            for entry in self.maker.entries(partition.id, &key, &row)? {
+                if entry.unique && !held.take_free(&LockKey::row(self.maker.storage, entry.key.clone()), LockMode::ForUpdate) {
+                    later.push(key.clone());
+                    continue;
                 }
-                None => {
-                    comes.insert(entry.key.clone(), key);
-                    records.entry(version).or_default().push(self.change(entry));
+                let existing = match comes.get(&entry.key) {
+                    Some(other) => Some(Bytes::clone(other)),
+                    None => self.newest(shard, self.maker.storage, &entry.key).await?.map(|(_, value)| table_key(&value)).transpose()?,
+                };
+                match existing {
+                    Some(existing) if existing == key => {}
+                    Some(existing) => {
+                        return Ok(Built::Duplicate(WriteOutcome::Duplicate { at: (0, 0), constraint: Some(self.maker.oid), existing }));
+                    }
+                    None => {
+                        comes.insert(entry.key.clone(), key.clone());
+                        records.entry(version).or_default().push(self.change(entry));
+                    }
                 }
             }
         }

@@ -8,6 +8,7 @@ use common::ids::{Oid, PartitionId, RelationId, TransactionId};
 use common::row::{Field as StoredField, RowError, RowReader, encode_row};
 use common::types::{Scalar, SqlType};
 use partition::key::KeySchema;
+use query::inverted::{add_tokens, is_inverted, searched_type};
 use query::stored_expression::IndexedValues;
 
 use crate::error::{Result, WorkerError};
@@ -42,6 +43,8 @@ pub(crate) struct EntryMaker {
     key: KeySchema,
     local: bool,
     indexed: IndexedValues,
+    /// Of an inverted index: those of its columns that have tokens.
+    searched: Option<Vec<usize>>,
     /// Places in the stored row.
     include: Vec<usize>,
     value_types: Vec<SqlType>,
@@ -57,7 +60,7 @@ pub(crate) fn local_makers(state: &CatalogState, table: &Table, writer: Option<T
         let is_retired = state.pending_tables(table.oid).any(|own| Some(own.transaction) == writer && own.retired.contains(&index.oid));
         state.creator_of(index.storage).map_or(!is_retired, |creator| Some(creator) == writer)
     };
-    let local = state.indexes_of(table).filter(|index| index.has_entries() && index.scope == IndexScope::Local);
+    let local = state.indexes_of(table).filter(|index| (index.has_entries() || is_inverted(index)) && index.scope == IndexScope::Local);
     local.filter(|index| is_maintained(index)).map(|index| EntryMaker::with_pending_columns(state, table, index)).collect()
 }
 
@@ -91,7 +94,9 @@ impl EntryMaker {
             IndexScope::Global { partitioning, .. } => (partitioning.key.clone(), false),
         };
         let missing = table.missing_values();
-        Ok(Self { oid: index.oid, storage: index.storage, key, local, indexed, include, value_types, row_types, missing, read })
+        let has_tokens = |at: &usize| searched_type(table, &index.columns[*at]).is_some();
+        let searched = is_inverted(index).then(|| (0..index.columns.len()).filter(has_tokens).collect());
+        Ok(Self { oid: index.oid, storage: index.storage, key, local, indexed, searched, include, value_types, row_types, missing, read })
     }
 
     /// The entry of a stored row; `None` for a row that a partial index does not have.
@@ -100,13 +105,33 @@ impl EntryMaker {
         if !self.indexed.covers(&values)? {
             return Ok(None);
         }
-        let indexed = self.indexed.of(&values)?;
-        let unique = self.indexed.are_unique(&indexed);
+        self.entry_of(partition, table_key, &values, &self.indexed.of(&values)?).map(Some)
+    }
+
+    pub(crate) fn is_inverted(&self) -> bool {
+        self.searched.is_some()
+    }
+
+    /// All entries of a stored row, in the order of their keys. Only an inverted index has several.
+    pub(crate) fn entries(&self, partition: PartitionId, table_key: &[u8], row: &[u8]) -> Result<Vec<Entry>> {
+        let Some(searched) = &self.searched else { return Ok(self.entry(partition, table_key, row)?.into_iter().collect()) };
+        let (values, mut tokens) = (self.read(row)?, Vec::new());
+        if self.indexed.covers(&values)? {
+            let indexed = self.indexed.of(&values)?;
+            searched.iter().try_for_each(|at| add_tokens(*at, &indexed[*at], &mut tokens))?;
+        }
+        tokens.sort_unstable();
+        tokens.dedup();
+        tokens.into_iter().map(|token| self.entry_of(partition, table_key, &values, &[Datum::Int8(token)])).collect()
+    }
+
+    fn entry_of(&self, partition: PartitionId, table_key: &[u8], values: &[Datum], indexed: &[Datum]) -> Result<Entry> {
+        let unique = self.indexed.are_unique(indexed);
         let mut key = Vec::with_capacity(PARTITION_PREFIX + 12 * indexed.len() + table_key.len());
         if self.local {
             key.extend_from_slice(&partition_prefix(partition));
         }
-        self.key.encode(&indexed, &mut key)?;
+        self.key.encode(indexed, &mut key)?;
         if !unique {
             key.extend_from_slice(table_key);
         }
@@ -114,7 +139,7 @@ impl EntryMaker {
         let fields: Vec<Datum> = std::iter::once(Datum::Bytea(Bytes::copy_from_slice(table_key))).chain(included).collect();
         let mut value = Vec::with_capacity(table_key.len() + 8 * fields.len());
         encode_row(&self.value_types, &fields, &mut value)?;
-        Ok(Some(Entry { key: key.into(), value: value.into(), unique }))
+        Ok(Entry { key: key.into(), value: value.into(), unique })
     }
 
     /// The values of the row's first columns; those that nobody wants are NULL.

@@ -31,7 +31,7 @@ const RANGE_BYTES_MAX: usize = 1 << 20;
 const NEWEST_ATTEMPTS: u32 = 3;
 
 /// A read that a prepared transaction can interrupt.
-trait Reader: Send + 'static {
+pub(super) trait Reader: Send + 'static {
     /// Whether it is done on the runtime's thread.
     fn is_short(&self) -> bool;
     /// Reads on to the end, or to a transaction whose outcome it needs.
@@ -88,7 +88,7 @@ impl Core {
         Ok(response)
     }
 
-    async fn run<R: Reader>(self: &Arc<Self>, relation: RelationId, at: ReadAt, mut reader: R) -> Result<R> {
+    pub(super) async fn run<R: Reader>(self: &Arc<Self>, relation: RelationId, at: ReadAt, mut reader: R) -> Result<R> {
         if at == ReadAt::Newest {
             for _ in 0..NEWEST_ATTEMPTS {
                 let newest = self.pipeline.settle_newest().await;

@@ -258,7 +258,9 @@ impl Planner {
             let old = old.map(|(_, row)| row);
             size.count(must_read, &write.key, old.as_ref(), write.row.as_ref());
             for maker in &target.indexes {
-                if let Some(refused) = self.edit(maker, part, at, old.as_deref(), write.row.as_deref())? {
+                if maker.is_inverted() {
+                    self.edit_tokens(maker, part, at, old.as_deref(), write.row.as_deref())?;
+                } else if let Some(refused) = self.edit(maker, part, at, old.as_deref(), write.row.as_deref())? {
                     return Ok(Step::Refused(refused));
                 }
             }
@@ -271,6 +273,28 @@ impl Planner {
         }
         self.plan.sizes.push((part.partition.id, size));
         Ok(Step::Done(()))
+    }
+
+    /// Removes and adds the entries of a row in an inverted index.
+    fn edit_tokens(
+        &mut self,
+        maker: &EntryMaker,
+        part: &PartitionWrites,
+        at: (u32, u32),
+        old: Option<&[u8]>,
+        new: Option<&[u8]>,
+    ) -> Result<()> {
+        let (row_key, shard) = (&part.writes[at.1 as usize].key, part.partition.shard);
+        let entries = |row: Option<&[u8]>| row.map_or(Ok(Vec::new()), |row| maker.entries(part.partition.id, row_key, row));
+        let (old, new) = (entries(old)?, entries(new)?);
+        let lacks = |entries: &[Entry], entry: &Entry| entries.binary_search_by(|other| other.key.cmp(&entry.key)).is_err();
+        let gone = old.iter().filter(|entry| lacks(&new, entry)).map(|entry| (entry, None));
+        let come = new.iter().filter(|entry| lacks(&old, entry)).map(|entry| (entry, Some(entry.value.clone())));
+        for (entry, value) in gone.chain(come) {
+            let edit = Edit { shard, value, row: row_key.clone(), at, index: maker.oid, unique: false };
+            self.edits.insert((maker.storage, entry.key.clone()), edit);
+        }
+        Ok(())
     }
 
     /// Moves a row's entry in one index.

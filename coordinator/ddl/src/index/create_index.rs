@@ -38,6 +38,7 @@ use crate::definition::partition_key::refuse_unique_index;
 use crate::definition::storage_parameters::{self, option_value};
 use crate::definition::table_builder::{IndexDraft, TableBuilder};
 use crate::expression::index_expression::{self, index_column_name};
+use crate::index::inverted::with_tokens;
 use crate::index::partition_indexes;
 use crate::index::transactional_build::{self, RowBatches};
 use crate::lookup::collation_names::refuse_loose_key;
@@ -201,7 +202,8 @@ fn define(
         nulls_not_distinct: create.nulls_distinct == Some(false),
         method,
     };
-    builder.index(table, draft)
+    let (index, map) = builder.index(table, draft)?;
+    Ok((with_tokens(&around.state, table, &index).unwrap_or(index), map))
 }
 
 /// The access method, if it is none but the usual one. Those whose indexes find no more than ordinary ones do are taken for these; those that look

@@ -28,6 +28,7 @@ use crate::change::proposal::{propose_now, with_next_epochs};
 use crate::change::table_locks::locked_in;
 use crate::change::transaction::refuse_in_block;
 use crate::index::create_index::build;
+use crate::index::inverted::with_tokens;
 use crate::index::partition_indexes;
 use crate::lookup::context::DdlContext;
 use crate::lookup::new_names::{generated_name, is_name_taken};
@@ -139,8 +140,9 @@ async fn rebuild_table(session: &mut SessionState, table: Oid, only: Option<Oid>
     let Some(table) = locked_in(session, table, mode).await? else { return Ok(()) };
     let state = session.state();
     // The rows of a partitioned table are in its partitions, which have indexes of their own.
-    let is_wanted = |index: &Index| index.has_entries() && !table.is_divided() && only.is_none_or(|only| index.oid == only);
-    let wanted: Vec<Arc<Index>> = state.indexes_of(&table).filter(|index| is_wanted(index)).cloned().collect();
+    let is_wanted = |index: &Index| !table.is_divided() && only.is_none_or(|only| index.oid == only);
+    let as_built = |index: &Arc<Index>| if index.has_entries() { Some(Index::clone(index)) } else { with_tokens(&state, &table, index) };
+    let wanted: Vec<Index> = state.indexes_of(&table).filter(|index| is_wanted(index)).filter_map(as_built).collect();
     for index in wanted {
         rebuild(session, &table, &index).await?;
     }
@@ -170,8 +172,9 @@ async fn rebuild(session: &mut SessionState, table: &Table, old: &Index) -> Resu
     let mut changes = vec![Change::DropIndex(oid), Change::PutPartitionMap(with_next_epochs(&state, table)?)];
     // DROP INDEX does not wait for the table's lock.
     if let Some(now) = state.index(old.oid) {
+        let key = if now.has_entries() { now.key.clone() } else { old.key.clone() };
         let exchange = Change::ExchangeStorage { tables: (table.oid, table.oid), indexes: vec![(old.oid, oid)] };
-        changes.splice(0..0, [exchange, Change::AlterIndex(Index { storage, state: IndexState::Ready, ..Index::clone(&now) })]);
+        changes.splice(0..0, [exchange, Change::AlterIndex(Index { storage, key, state: IndexState::Ready, ..Index::clone(&now) })]);
     }
     propose_now(session, &changes).await
 }

@@ -17,6 +17,7 @@ use crate::copy::options::{CopyShape, copy_options};
 use crate::copy::target::CopyTable;
 use crate::execute::execute_inside;
 use crate::prepared::Prepared;
+use crate::read::by_rows::Wanted;
 use crate::read::select;
 use crate::result::stream::{ResultStream, batch_of};
 use crate::result::{Rows, StatementResult};
@@ -85,7 +86,7 @@ pub async fn begin(session: &mut SessionState, outer: &Prepared, tree: &Statemen
     };
     let options = copy_options(&clauses.options, &shape)?;
     let result = match &prepared.bound.statement {
-        BoundStatement::Query { query: bound, .. } => select::execute(session, &prepared, bound, &[]).await?,
+        BoundStatement::Query { query: bound, .. } => select::execute(session, &prepared, bound, &[], Wanted::Batches).await?,
         _ => execute_inside(session, &prepared).await?,
     };
     match result {

@@ -1,5 +1,8 @@
 //! The plan as a document: EXPLAIN (FORMAT JSON, YAML or XML). It has what the text has, line by line: an operator is a node, with those below it as its plans.
 
+use std::iter::Peekable;
+use std::vec::IntoIter;
+
 use binder::bound::ExplainFormat;
 use common::types::Scalar;
 use types::json::quote;
@@ -7,6 +10,8 @@ use types::json::quote;
 /// How far each level of operators stands in.
 const STEP: usize = 2;
 const ARROW: &str = "->  ";
+/// What the lines below an operator of a row plan begin with.
+const PROPERTIES: [&str; 8] = ["Index Cond", "Filter", "Partitions", "Sort Key", "Group Key", "Hash Cond", "Function Call", "Subplan Name"];
 
 /// A value of the document.
 enum Value {
@@ -51,7 +56,7 @@ pub(super) fn document(lines: &[String], format: ExplainFormat) -> String {
 
 /// What is said of the whole, then the plan.
 fn query(lines: &[String]) -> Entries {
-    let (mut before, mut behind, mut nodes) = (Entries::new(), Entries::new(), Vec::new());
+    let (mut before, mut behind, mut nodes) = (Entries::new(), Entries::new(), Vec::<(usize, Entries)>::new());
     for line in lines {
         let text = line.trim_start();
         let depth = (line.len() - text.len()) / STEP;
@@ -61,11 +66,15 @@ fn query(lines: &[String]) -> Entries {
             behind.push(("Execution Time", Value::Number(time.trim_end_matches(" ms").to_owned())));
         } else if let Some(rows) = text.strip_prefix("Rows: ") {
             behind.push(("Rows", Value::Number(rows.to_owned())));
+        } else if let Some((property, (above, node))) = property(text).zip(nodes.last_mut())
+            && *above < depth
+        {
+            node.push(property);
         } else {
-            nodes.push((depth, text.strip_prefix(ARROW).unwrap_or(text)));
+            nodes.push((depth, operator(text.strip_prefix(ARROW).unwrap_or(text))));
         }
     }
-    let plans = plans(&mut nodes.as_slice(), 0);
+    let plans = plans(&mut nodes.into_iter().peekable(), 0);
     let mut plans = plans.into_iter();
     let mut first = plans.next().unwrap_or_default();
     // A change of rows stands above the plan that finds them.
@@ -80,11 +89,9 @@ fn query(lines: &[String]) -> Entries {
 }
 
 /// The operators at a depth, each with those below it.
-fn plans(nodes: &mut &[(usize, &str)], depth: usize) -> Vec<Entries> {
+fn plans(nodes: &mut Peekable<IntoIter<(usize, Entries)>>, depth: usize) -> Vec<Entries> {
     let mut out = Vec::new();
-    while let Some((at, text)) = nodes.first().copied().filter(|(at, _)| *at >= depth) {
-        *nodes = &nodes[1..];
-        let mut node = operator(text);
+    while let Some((at, mut node)) = nodes.next_if(|(at, _)| *at >= depth) {
         let below = plans(nodes, at + 1);
         if !below.is_empty() {
             node.push(("Plans", Value::List(below)));
@@ -94,7 +101,39 @@ fn plans(nodes: &mut &[(usize, &str)], depth: usize) -> Vec<Entries> {
     out
 }
 
+/// A line that tells more of the operator above it.
+fn property(text: &str) -> Option<(&'static str, Value)> {
+    let (name, value) = text.split_once(": ")?;
+    PROPERTIES.into_iter().find(|known| *known == name).map(|name| (name, Value::Text(value.to_owned())))
+}
+
+/// An operator of a row plan, under PostgreSQL's keys.
+fn row_operator(title: &str) -> Entries {
+    let text = |text: &str| Value::Text(text.to_owned());
+    let (title, relation) = title.rsplit_once(" on ").map_or((title, None), |(title, relation)| (title, Some(relation)));
+    let (title, index) = title.split_once(" using ").map_or((title, None), |(title, index)| (title, Some(index)));
+    let (kind, is_backward) = title.strip_suffix(" Backward").map_or((title, false), |kind| (kind, true));
+    let (kind, join) = match kind {
+        "Nested Loop" | "Hash Join" => (kind, Some("Inner")),
+        "Nested Loop Left Join" => ("Nested Loop", Some("Left")),
+        _ => (kind, None),
+    };
+    let mut out: Entries = vec![("Node Type", text(kind))];
+    out.extend(join.map(|join| ("Join Type", text(join))));
+    out.extend(index.map(|_| ("Scan Direction", text(if is_backward { "Backward" } else { "Forward" }))));
+    out.extend(index.map(|index| ("Index Name", text(index))));
+    out.extend(relation.map(|relation| ("Relation Name", text(relation))));
+    out
+}
+
 fn operator(text: &str) -> Entries {
+    let counts = [(" (rows=", "Plan Rows"), (" (actual rows=", "Actual Rows"), (" (never executed", "Plan Rows")];
+    let counted = counts.into_iter().find_map(|(start, key)| Some((text.strip_suffix(')')?.rsplit_once(start)?, key)));
+    if let Some(((title, rows), key)) = counted.filter(|((title, rows), _)| !title.contains(':') && !rows.contains(' ')) {
+        let mut out = row_operator(title);
+        out.push((key, Value::Number(rows.parse().unwrap_or(0_usize).to_string())));
+        return out;
+    }
     let (text, actual) = match text.rsplit_once(" (actual") {
         Some((text, actual)) => (text, actual.trim_end_matches(')')),
         None => (text, ""),

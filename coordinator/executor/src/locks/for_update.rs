@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use arrow::array::{Array, AsArray, BooleanArray, RecordBatch};
 use arrow::compute::filter_record_batch;
-use arrow::datatypes::{Schema, UInt32Type, UInt64Type};
+use arrow::datatypes::{DataType, Field, Schema, UInt32Type, UInt64Type};
 use binder::LockedRows;
 use binder::bound::{BoundLocking, BoundRowLock, BoundStatement, LockPolicy, ROW_IDENTITY, RowCount};
 use bytes::Bytes;
@@ -25,6 +25,7 @@ use common::types::Scalar;
 use datafusion::common::tree_node::Transformed;
 use datafusion::datasource::{MemTable, provider_as_source};
 use datafusion::error::DataFusionError;
+use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{Expr, LogicalPlan, TableScanBuilder};
 use futures::StreamExt;
 use query::memory::batch_sizes::total_bytes;
@@ -38,7 +39,7 @@ use syntax::rewrite::row_lock::RowLockStrength;
 use crate::execute;
 use crate::locks::lock_rows::lock_each_tree_row;
 use crate::prepared::Prepared;
-use crate::read::select::{run_plan, statement_context};
+use crate::read::select::{run_plan, run_typed, statement_context};
 use crate::result::stream::collect_rows;
 use crate::result::{Rows, StatementResult};
 use crate::session::SessionState;
@@ -86,6 +87,10 @@ async fn explain(session: &mut SessionState, prepared: &Arc<Prepared>, parameter
     for locking in &prepared.bound.locking {
         let plan = filled(locking.plan.clone(), &results)?;
         results.push(Arc::new(result_table(&plan, locking.types.len(), Vec::new())?));
+        let plan = match &locking.limit {
+            Some(RowCount::Value(count)) => first_rows(&plan, count.clone()),
+            Some(RowCount::Query(_)) | None => plan,
+        };
         statement.for_each_plan(&mut |shown| {
             if is_scan_of(shown, results.len() - 1) {
                 *shown = plan.clone();
@@ -170,6 +175,8 @@ struct Locking<'a> {
     /// So many rows are passed over, and so many wanted.
     offset: usize,
     wanted: Option<usize>,
+    /// It has LIMIT, be that NULL.
+    is_limited: bool,
 }
 
 /// What a pass has found.
@@ -198,7 +205,7 @@ impl<'a> Locking<'a> {
         let settings = session.expression_settings();
         let target = |lock: &'a BoundRowLock| Ok((lock, prepared.view.target_tree(lock.relation, &[], &settings)?));
         let locks = bound.locks.iter().map(target).collect::<Result<_, Report>>()?;
-        Ok(Self { locks, width: bound.types.len(), offset, wanted })
+        Ok(Self { locks, width: bound.types.len(), offset, wanted, is_limited: bound.limit.is_some() })
     }
 
     /// Locks rows until there are enough; they are in the batches, with the identities behind them.
@@ -212,12 +219,11 @@ impl<'a> Locking<'a> {
         let total = self.wanted.map_or(usize::MAX, |wanted| wanted.saturating_add(self.offset));
         let skips = self.locks.iter().any(|(lock, _)| lock.policy == LockPolicy::SkipLocked);
         let mut fetch = self.wanted.map(|_| total.saturating_add(if skips { SKIPPED_FIRST } else { 0 }));
+        // How many rows the plan gives is one more parameter, so that it is planned once.
+        let limited = if self.is_limited { limited(plan, parameters.len()) } else { plan.clone() };
         for _ in 0..ATTEMPTS_MAX {
-            let limited = match fetch {
-                Some(fetch) => limited(plan, fetch),
-                None => plan.clone(),
-            };
-            let pass = self.pass(session, prepared, &limited, parameters, total).await?;
+            let values = [parameters, &[fetch.and_then(|fetch| i64::try_from(fetch).ok()).map_or(Datum::Null, Datum::Int8)]].concat();
+            let pass = self.pass(session, prepared, &limited, &values, total).await?;
             if pass.has_changed && (!skips || pass.count < total) {
                 continue;
             }
@@ -240,7 +246,8 @@ impl<'a> Locking<'a> {
         total: usize,
     ) -> Result<Pass, Report> {
         let context = statement_context(session, &prepared.view).await?;
-        let mut stream = run_plan(session, &context, plan, &prepared.bound.parameters, parameters).await?;
+        let types = [prepared.bound.parameters.as_slice(), &[Scalar::Int8.into()]].concat();
+        let mut stream = run_typed(session, &context, prepared, plan, (&types, parameters)).await?;
         let mut pass = Pass { batches: Vec::new(), count: 0, has_changed: false, seen: 0 };
         let memory = Reservation::new(PURPOSE);
         while pass.count < total {
@@ -320,7 +327,7 @@ async fn row_count(
         }
         Some(RowCount::Query(plan)) => {
             let context = statement_context(session, &prepared.view).await?;
-            let stream = run_plan(session, &context, &filled(plan.clone(), before)?, types, parameters).await?;
+            let stream = run_plan(session, &context, prepared, &filled(plan.clone(), before)?, parameters).await?;
             Ok(collect_rows(stream, &[ty], COUNT_BYTES_MAX).await?.into_iter().flatten().next().unwrap_or(Datum::Null))
         }
     }
@@ -340,8 +347,13 @@ fn mode_of(strength: RowLockStrength) -> LockMode {
     }
 }
 
-fn limited(plan: &LogicalPlan, fetch: usize) -> LogicalPlan {
-    let fetch = Expr::Literal(datafusion::common::ScalarValue::Int64(i64::try_from(fetch).ok()), None);
+/// The first rows, as many as the parameter behind so many others says.
+fn limited(plan: &LogicalPlan, parameters: usize) -> LogicalPlan {
+    let field = Arc::new(Field::new("", DataType::Int64, true));
+    first_rows(plan, Expr::Placeholder(Placeholder::new_with_field(format!("${}", parameters + 1), Some(field))))
+}
+
+fn first_rows(plan: &LogicalPlan, fetch: Expr) -> LogicalPlan {
     LogicalPlan::Limit(datafusion::logical_expr::Limit { skip: None, fetch: Some(Box::new(fetch)), input: Arc::new(plan.clone()) })
 }
 

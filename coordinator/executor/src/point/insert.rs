@@ -76,7 +76,7 @@ impl Planner<'_> {
         let mut sequences = Vec::new();
         let replaced = expr.clone().transform_down(|e| {
             let Expr::ScalarFunction(call) = &e else { return Ok(Transformed::no(e)) };
-            if call.func.name() != NEXTVAL {
+            if functions::described_call(&e).is_none_or(|call| call.name != NEXTVAL) {
                 return Ok(Transformed::no(e));
             }
             sequences.extend(call.args.first().cloned());

@@ -17,6 +17,7 @@ use query::context::StatementContext;
 use query::memory::batch_sizes::total_bytes;
 use query::memory::{Reservation, batch_bytes};
 
+use crate::prepared::Prepared;
 use crate::read::select::run_plan;
 use crate::result::Rows;
 use crate::result::buffer::batch_of;
@@ -28,7 +29,7 @@ const PURPOSE: &str = "the rows of a statement";
 /// What the plans of one statement read besides tables: its snapshot, the rows of its parts, its parameters.
 pub struct Given<'a> {
     pub context: Arc<StatementContext>,
-    pub parameter_types: &'a [SqlType],
+    pub prepared: &'a Prepared,
     pub parameters: &'a [Datum],
     parts: HashMap<String, Arc<dyn TableSource>>,
     /// For the rows that the statement keeps in memory until it ends.
@@ -37,8 +38,8 @@ pub struct Given<'a> {
 
 impl<'a> Given<'a> {
     /// Nothing but the snapshot and the parameters.
-    pub fn new(context: Arc<StatementContext>, parameter_types: &'a [SqlType], parameters: &'a [Datum]) -> Self {
-        Self { context, parameter_types, parameters, parts: HashMap::new(), memory: Reservation::new(PURPOSE) }
+    pub fn new(context: Arc<StatementContext>, prepared: &'a Prepared, parameters: &'a [Datum]) -> Self {
+        Self { context, prepared, parameters, parts: HashMap::new(), memory: Reservation::new(PURPOSE) }
     }
 
     /// Adds the rows of a part.
@@ -78,7 +79,7 @@ impl<'a> Given<'a> {
 
     /// Starts a plan.
     pub async fn batches(&self, session: &mut SessionState, plan: &LogicalPlan) -> Result<ResultStream, Report> {
-        run_plan(session, &self.context, &self.fill(plan)?, self.parameter_types, self.parameters).await
+        run_plan(session, &self.context, self.prepared, &self.fill(plan)?, self.parameters).await
     }
 
     /// All rows of a plan, as values of these types.

@@ -1,27 +1,32 @@
-//! SELECT through a plan: one snapshot, fragments at the owners, the rest here.
+//! SELECT through a plan: its row plan if that answers; else DataFusion's, with one snapshot, fragments at the owners, and the rest here.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use binder::bound::BoundQuery;
 use binder::given_rows::fill_in;
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::CatalogVersion;
+use common::ids::{CatalogVersion, Oid};
+use common::sqlstate::SqlState;
 use common::types::SqlType;
-use datafusion::logical_expr::LogicalPlan;
-use futures::StreamExt;
+use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
+use functions::effects::plan_has_part;
+use futures::{StreamExt, TryStreamExt, stream};
 use query::context::StatementContext;
-use query::planner::is_cacheable;
+use query::planner::{has_keyed_join, is_cacheable};
 use rpc::worker_api::{ReadAt, Reading};
 use schema::schema_view::SchemaView;
+use txn::coordinator::Coordinator;
 use txn::snapshots::Snapshot;
 
 use crate::footprint::Footprint;
 use crate::prepared::Prepared;
+use crate::read::by_rows::{self, Answer, ByRows, Wanted};
 use crate::result::stream::ResultStream;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::routine_calls;
-use crate::session::SessionState;
+use crate::session::{RunPlan, SessionState};
 
 /// Runs a query; rows come as the client takes them.
 pub(crate) async fn execute(
@@ -29,32 +34,78 @@ pub(crate) async fn execute(
     prepared: &Arc<Prepared>,
     bound: &BoundQuery,
     parameters: &[Datum],
+    wanted: Wanted,
 ) -> Result<StatementResult, Report> {
+    let result = |rows| StatementResult::Rows { columns: Arc::clone(prepared.columns()), rows, tag: RowsTag::Select };
     if prepared.bound.calls_routines
-        && let Some(row) = routine_calls::expression::row(session, prepared, bound, parameters).await?
+        && let Some(row) = Box::pin(routine_calls::expression::row(session, prepared, bound, parameters)).await?
     {
-        return Ok(StatementResult::Rows { columns: Arc::clone(prepared.columns()), rows: Rows::Values(vec![row]), tag: RowsTag::Select });
+        return Ok(result(Rows::Values(vec![row])));
     }
+    let plan = with_transition_tables(session, &bound.plan)?;
+    let mut by_rows = ByRows::of(session, prepared, &plan, (&prepared.bound.parameters, parameters), wanted);
+    let mut avoided = Vec::new();
+    if let Some(alone) = by_rows.take_if(|by_rows| !by_rows.reads_session()) {
+        match alone.run_alone(session).await? {
+            Answer::Rows(rows, _) => return Ok(result(rows)),
+            Answer::Declined(indexes) => avoided = indexes,
+        }
+    }
+    Ok(result(Box::pin(in_context(session, prepared, (bound, parameters), by_rows, avoided)).await?))
+}
+
+/// Runs a query with all that a statement's context has.
+async fn in_context(
+    session: &mut SessionState,
+    prepared: &Prepared,
+    (bound, parameters): (&BoundQuery, &[Datum]),
+    by_rows: Option<ByRows<'_>>,
+    mut avoided: Vec<Oid>,
+) -> Result<Rows, Report> {
     let context = match prepared.footprint() {
         Footprint::NoRows => context_at(session, &prepared.view, None, session.reading(prepared.view.state().version(), ReadAt::Newest)),
         Footprint::Reads | Footprint::Other => statement_context(session, &prepared.view).await?,
     };
+    let is_kept = prepared.optimised.get().is_some() || is_cacheable(&bound.plan);
+    if !is_kept {
+        session.hosts.catalog.prefetch(&bound.plan, &context).await;
+    }
+    if let Some(by_rows) = by_rows {
+        match by_rows.run(session, &context).await? {
+            Answer::Rows(rows, _) => return Ok(rows),
+            Answer::Declined(indexes) => avoided = indexes,
+        }
+    }
+    let context = avoiding(&context, avoided);
     if context.kept.is_some() && !context.read.may_follow {
         session.coordinator.require_routes(prepared.view.state().version()).await?;
     }
     let optimised = match prepared.optimised.get() {
         Some(plan) => plan.clone(),
         None => {
-            let cacheable = is_cacheable(&bound.plan);
-            if !cacheable {
-                session.hosts.catalog.prefetch(&bound.plan, &context).await;
-            }
             let plan = session.coordinator.planner.optimise(&bound.plan, &context)?;
-            if cacheable { prepared.optimised.get_or_init(|| plan).clone() } else { plan }
+            if is_kept { prepared.optimised.get_or_init(|| plan).clone() } else { plan }
         }
     };
-    let stream = run_optimised(session, &context, optimised, &prepared.bound.parameters, parameters).await?;
-    Ok(StatementResult::Rows { columns: Arc::clone(prepared.columns()), rows: Rows::Batches(stream), tag: RowsTag::Select })
+    run_optimised(session, &context, optimised, &prepared.bound.parameters, parameters).await.map(Rows::Batches)
+}
+
+fn with_transition_tables<'p>(session: &SessionState, plan: &'p LogicalPlan) -> Result<Cow<'p, LogicalPlan>, Report> {
+    let tables = &session.transition_tables.sources;
+    if tables.is_empty() {
+        Ok(Cow::Borrowed(plan))
+    } else {
+        fill_in(plan, tables).map(Cow::Owned).map_err(|error| query::errors::report(&error))
+    }
+}
+
+/// The context for a plan that shall not read some indexes.
+pub(crate) fn avoiding(context: &Arc<StatementContext>, avoided_indexes: Vec<Oid>) -> Arc<StatementContext> {
+    if avoided_indexes.is_empty() {
+        Arc::clone(context)
+    } else {
+        Arc::new(StatementContext { avoided_indexes, ..StatementContext::clone(context) })
+    }
 }
 
 /// What the plans of one statement share: a snapshot (the block's, or a new one), the catalog state, the settings.
@@ -75,6 +126,8 @@ fn context_at(session: &SessionState, view: &Arc<SchemaView>, snapshot: Option<A
         kept: snapshot.map(|snapshot| snapshot as _),
         freshness: session.settings.index_freshness(session.last_commit),
         lookup: Some(session.catalog_lookup(view)),
+        avoided_indexes: Vec::new(),
+        merges_joins: !session.settings.planning().hash_joins,
     })
 }
 
@@ -89,16 +142,41 @@ pub(crate) async fn read_context(session: &SessionState, catalog_version: Catalo
     Ok((snapshot, session.reading(catalog_version, at)))
 }
 
-/// Optimises and runs a plan in a statement's context.
+/// Runs one of a statement's plans in its context.
 pub(crate) async fn run_plan(
     session: &mut SessionState,
     context: &Arc<StatementContext>,
+    prepared: &Prepared,
     plan: &LogicalPlan,
-    types: &[SqlType],
     parameters: &[Datum],
 ) -> Result<ResultStream, Report> {
-    let optimised = session.coordinator.planner.optimise(plan, context)?;
-    run_optimised(session, context, optimised, types, parameters).await
+    run_typed(session, context, prepared, plan, (&prepared.bound.parameters, parameters)).await
+}
+
+/// The same for a plan that has more parameters than its statement.
+pub(crate) async fn run_typed(
+    session: &mut SessionState,
+    context: &Arc<StatementContext>,
+    prepared: &Prepared,
+    plan: &LogicalPlan,
+    (types, parameters): (&[SqlType], &[Datum]),
+) -> Result<ResultStream, Report> {
+    let filled = with_transition_tables(session, plan)?;
+    let answer = match ByRows::of(session, prepared, &filled, (types, parameters), Wanted::Batches) {
+        Some(by_rows) => Box::pin(by_rows.run(session, context)).await?,
+        None => Answer::Declined(Vec::new()),
+    };
+    let context = match answer {
+        Answer::Rows(rows, lines) => {
+            if let Some(slot) = &session.observed_plan {
+                *slot.lock() = lines.map(RunPlan::Rows);
+            }
+            return by_rows::batches(rows);
+        }
+        Answer::Declined(avoided) => avoiding(context, avoided),
+    };
+    let optimised = session.coordinator.planner.optimise(plan, &context)?;
+    run_optimised(session, &context, optimised, types, parameters).await
 }
 
 async fn run_optimised(
@@ -110,13 +188,11 @@ async fn run_optimised(
 ) -> Result<ResultStream, Report> {
     let coordinator = Arc::clone(&session.coordinator);
     let planner = &coordinator.planner;
-    let tables = &session.transition_tables.sources;
-    let optimised =
-        if tables.is_empty() { optimised } else { fill_in(&optimised, tables).map_err(|error| query::errors::report(&error))? };
+    let optimised = with_transition_tables(session, &optimised)?.into_owned();
     let plan = if types.is_empty() { optimised } else { planner.bind_parameters(optimised, types, parameters, context)? };
     let physical = planner.physical(&plan, context).await?;
     if let Some(slot) = &session.observed_plan {
-        *slot.lock() = Some(Arc::clone(&physical));
+        *slot.lock() = Some(RunPlan::Batches(Arc::clone(&physical)));
     }
     // The snapshot is kept as long as somebody reads.
     let kept = Arc::clone(context);
@@ -124,6 +200,27 @@ async fn run_optimised(
     let batches: ResultStream = Box::pin(planner.execute(physical, context)?.inspect(move |_| _ = &kept));
     match calls {
         Some(calls) => routine_calls::serve(session, batches, calls).await,
+        None if !context.merges_joins && has_keyed_join(&plan) => {
+            Ok(or_merging(batches, Arc::clone(&coordinator), plan, Arc::clone(context)))
+        }
         None => Ok(batches),
     }
+}
+
+/// The rows of a plan with hash joins. If it runs out of memory before its first row, and has had no effect, it runs again with merge joins.
+fn or_merging(mut batches: ResultStream, coordinator: Arc<Coordinator>, plan: LogicalPlan, context: Arc<StatementContext>) -> ResultStream {
+    let is_volatile = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility == Volatility::Volatile);
+    let chosen = async move {
+        match batches.next().await {
+            Some(Err(error)) if error.sqlstate == SqlState::OUT_OF_MEMORY && !plan_has_part(&plan, is_volatile) => {
+                drop(batches);
+                let context = Arc::new(StatementContext { merges_joins: true, ..StatementContext::clone(&context) });
+                let physical = coordinator.planner.physical(&plan, &context).await?;
+                Ok::<_, Report>(coordinator.planner.execute(physical, &context)?.inspect(move |_| _ = &context).boxed())
+            }
+            None => Ok(stream::empty().boxed()),
+            first => Ok(stream::iter(first).chain(batches).boxed()),
+        }
+    };
+    stream::once(chosen).try_flatten().boxed()
 }

@@ -196,8 +196,8 @@ pub(crate) async fn execute(
     let returning =
         bound.returning.as_ref().map(|r| Returning::compile_here(r, &types, parameter_types, session, &prepared.view)).transpose()?;
     let context = statement_context(session, &prepared.view).await?;
-    let given = Given::new(Arc::clone(&context), parameter_types, parameters);
-    let mut source = run_plan(session, &context, &bound.source, parameter_types, parameters).await?;
+    let given = Given::new(Arc::clone(&context), prepared, parameters);
+    let mut source = run_plan(session, &context, prepared, &bound.source, parameters).await?;
     let mut returned = Returned::new(returning.as_ref(), &given);
     let Outcome { count, rows } = if let Some(on_conflict) = &bound.on_conflict {
         let proposed = Proposed { target, on_conflict, types: &types, given: &given, settings: &settings, is_routed: false };

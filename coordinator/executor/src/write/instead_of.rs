@@ -46,7 +46,7 @@ impl Change<'_> {
         parameters: &[Datum],
     ) -> Result<StatementResult, Report> {
         let context = statement_context(session, &prepared.view).await?;
-        let given = Given::new(context, &prepared.bound.parameters, parameters);
+        let given = Given::new(context, prepared, parameters);
         let Outcome { count, rows } = self.carry_out(session, prepared, view, &given).await?;
         let tag = match self.event {
             Event::Insert => format!("INSERT 0 {count}"),

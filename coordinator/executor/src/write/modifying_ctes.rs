@@ -81,7 +81,7 @@ pub(crate) async fn execute(
         if let Some(own) = &own {
             Arc::make_mut(&mut context).read.own = Some(own.reading());
         }
-        let given = Given::new(context, &prepared.bound.parameters, parameters);
+        let given = Given::new(context, prepared, parameters);
         let attempt =
             Attempt { prepared, given, writes: Vec::new(), touched: Touched::default(), has_upserted: false, is_last_part: false };
         match attempt.all(session, &mut own, parts, main).await {
@@ -359,7 +359,7 @@ impl Attempt<'_> {
     }
 
     fn returning(&self, session: &SessionState, bound: Option<&BoundReturning>, types: &[SqlType]) -> Result<Option<Returning>, Report> {
-        bound.map(|r| Returning::compile_here(r, types, self.given.parameter_types, session, &self.prepared.view)).transpose()
+        bound.map(|r| Returning::compile_here(r, types, &self.prepared.bound.parameters, session, &self.prepared.view)).transpose()
     }
 }
 

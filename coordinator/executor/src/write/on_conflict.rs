@@ -168,7 +168,7 @@ impl Proposed<'_> {
             return Ok(Some(Update { assignments: Vec::new(), filter: None, plan: plan.clone() }));
         }
         let rows: [(&str, &[SqlType]); 2] = [("t", self.types), ("excluded", self.types)];
-        let compile = |expr, ty| RowExpression::compile(expr, &rows, self.given.parameter_types, ty, self.settings);
+        let compile = |expr, ty| RowExpression::compile(expr, &rows, &self.given.prepared.bound.parameters, ty, self.settings);
         let assignments = assignments.iter().map(|(at, expr)| Ok((*at, compile(expr, self.types[*at])?)));
         Ok(Some(Update {
             assignments: assignments.collect::<Result<_, Report>>()?,

@@ -104,7 +104,7 @@ impl<'a> Change<'a> {
             if let Some(own) = &own {
                 Arc::make_mut(&mut context).read.own = Some(own.reading());
             }
-            let given = Given::new(context, &prepared.bound.parameters, parameters);
+            let given = Given::new(context, prepared, parameters);
             let (rows, mode) = self.find(session, &given, |_, _| Ok(true)).await?;
             if rows.is_empty() {
                 if let Some(own) = own {

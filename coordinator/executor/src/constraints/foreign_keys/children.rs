@@ -125,13 +125,14 @@ pub(super) async fn find(session: &mut SessionState, key: &CompiledKey, gone: &[
         let Some((text, parameters)) = search(&target, key, chunk)? else { continue };
         let declared: Vec<_> = parameters.iter().map(|(ty, _)| Some(*ty)).collect();
         let values: Vec<Datum> = parameters.into_iter().map(|(_, value)| value).collect();
-        let parsed = syntax::parse::parse_statements(&text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
+        let statements = session.hosts.statements.parse(&text)?;
+        let parsed = statements.first().ok_or_else(|| Report::internal("no statement"))?;
         // Whoever changes a row need not be allowed to read those that reference it.
-        let prepared = definer::prepare_as_server(session, &parsed, declared)?;
+        let prepared = definer::prepare_as_server(session, parsed, declared)?;
         let BoundStatement::Delete(delete) = &prepared.bound.statement else {
             return Err(Report::internal("the search for referencing rows is another statement"));
         };
-        let mut stream = run_plan(session, &context, &delete.source, &prepared.bound.parameters, &values).await?;
+        let mut stream = run_plan(session, &context, &prepared, &delete.source, &values).await?;
         while let Some(batch) = stream.next().await {
             let batch = batch?;
             memory.grow(batch.get_array_memory_size())?;

@@ -1,0 +1,205 @@
+//! From bounds with their values to ranges of keys.
+//!
+//! Each list of values multiplies the beginnings of the keys, and the range of the next column follows each of them. Under a hash prefix, when not all
+//! hashed columns have values, the same ranges are read in each bucket.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use common::datum::Datum;
+use datafusion::logical_expr::Operator;
+use partition::hash::{HASH_PREFIX_LEN, bucket_prefix, hash_prefix};
+use partition::key::{KeyColumn, KeySchema};
+use partition::range::{KeyRange, successor};
+use query::inverted::searched_tokens;
+use types::format_settings::TimeZone;
+
+use crate::access::paths::Bounds;
+use crate::access::terms::Test;
+use crate::access::values::{Fit, fit, fixed_start, local_times};
+
+/// The byte that values begin with in a key; NULLs have a lower or a higher one.
+const VALUE: u8 = 2;
+
+/// Of the tokens that a row must all have, so many are looked at.
+const TOKENS_MAX: usize = 8;
+
+/// Why there are no ranges.
+pub(crate) enum NoRanges {
+    TooMany,
+    /// A value has no place among the keys.
+    Unsuited,
+}
+
+/// The keys of one structure, for the values of one row.
+pub(crate) struct Ranges<'a> {
+    pub(crate) key: &'a KeySchema,
+    /// The values that tests name by their places.
+    pub(crate) values: &'a [Cow<'a, Datum>],
+    pub(crate) zone: TimeZone,
+    pub(crate) count_max: usize,
+}
+
+impl Ranges<'_> {
+    /// The beginnings of keys that the equalities leave.
+    pub(crate) fn prefixes(&self, equal: &[Test<usize>]) -> Result<Vec<Vec<u8>>, NoRanges> {
+        let mut first = Vec::with_capacity(32);
+        first.resize(if self.key.hash_columns > 0 { HASH_PREFIX_LEN } else { 0 }, 0);
+        let mut prefixes = vec![first];
+        for (at, (test, column)) in equal.iter().zip(&self.key.columns).enumerate() {
+            prefixes = match test {
+                Test::OneOf(places) => self.extended(prefixes, *column, places.iter().map(|place| &*self.values[*place]))?,
+                Test::AnyOf(place) => match &*self.values[*place] {
+                    Datum::Array(elements) => self.extended(prefixes, *column, elements.iter())?,
+                    _ => Vec::new(),
+                },
+                _ => {
+                    prefixes.iter_mut().try_for_each(|prefix| encode(*column, &Datum::Null, prefix))?;
+                    prefixes
+                }
+            };
+            for prefix in prefixes.iter_mut().filter(|_| at + 1 == self.key.hash_columns) {
+                let hash = hash_prefix(&prefix[HASH_PREFIX_LEN..], self.key.hash_buckets);
+                prefix[..HASH_PREFIX_LEN].copy_from_slice(&hash);
+            }
+        }
+        Ok(prefixes)
+    }
+
+    /// Each prefix with each of the values that the column can have.
+    fn extended<'v>(
+        &self,
+        mut prefixes: Vec<Vec<u8>>,
+        column: KeyColumn,
+        values: impl ExactSizeIterator<Item = &'v Datum>,
+    ) -> Result<Vec<Vec<u8>>, NoRanges> {
+        if prefixes.len().saturating_mul(values.len()) > self.count_max {
+            return Err(NoRanges::TooMany);
+        }
+        let (is_single, mut longer) = (values.len() == 1, Vec::new());
+        for value in values.filter(|value| !value.is_null()) {
+            let Fit::Exactly(value) = fit(value, column.ty).ok_or(NoRanges::Unsuited)? else { continue };
+            if is_single {
+                prefixes.iter_mut().try_for_each(|prefix| encode(column, &value, prefix))?;
+                return Ok(prefixes);
+            }
+            for mut prefix in prefixes.iter().cloned() {
+                encode(column, &value, &mut prefix)?;
+                longer.push(prefix);
+            }
+        }
+        Ok(longer)
+    }
+
+    /// Adds the ranges of some bounds; `by_bucket`: none of them may span buckets.
+    pub(crate) fn add(&self, bounds: &Bounds<Test<usize>>, by_bucket: bool, out: &mut Vec<KeyRange>) -> Result<(), NoRanges> {
+        if bounds.is_empty() && (!by_bucket || self.key.hash_columns == 0) {
+            out.push(KeyRange::all());
+            return Ok(());
+        }
+        let mut prefixes = self.prefixes(&bounds.equal)?;
+        let buckets = if bounds.equal.len() < self.key.hash_columns { self.key.hash_buckets } else { 0 };
+        if out.len() + prefixes.len().saturating_mul(buckets.max(1) as usize) > self.count_max {
+            return Err(NoRanges::TooMany);
+        }
+        if buckets > 0 {
+            let in_bucket = |bucket, prefix: &Vec<u8>| [&bucket_prefix(bucket, buckets), &prefix[HASH_PREFIX_LEN..]].concat();
+            prefixes = (0..buckets).flat_map(|bucket| prefixes.iter().map(move |prefix| in_bucket(bucket, prefix))).collect();
+        }
+        let Some(column) = self.key.columns.get(bounds.equal.len()).filter(|_| !bounds.range.is_empty()) else {
+            out.extend(prefixes.into_iter().map(|prefix| KeyRange { hi: successor(&prefix), lo: prefix.into() }));
+            return Ok(());
+        };
+        let mut within = not_null();
+        for test in &bounds.range {
+            within = within.intersect(&self.range(*column, test)?);
+        }
+        if let Some(hi) = within.hi.as_ref().filter(|_| !within.is_empty()) {
+            let under = |prefix: &[u8], rest: &Bytes| Bytes::from([prefix, rest].concat());
+            out.extend(prefixes.iter().map(|prefix| KeyRange { lo: under(prefix, &within.lo), hi: Some(under(prefix, hi)) }));
+        }
+        Ok(())
+    }
+
+    /// Adds the ranges of the tokens that some searches of one column go by: if [`needs_all`], each range has all rows that match.
+    pub(crate) fn add_tokens(&self, column: usize, searches: &[Test<usize>], out: &mut Vec<KeyRange>) -> Result<(), NoRanges> {
+        let of_all = needs_all(searches);
+        let mut lists = searches.iter().filter_map(|test| match test {
+            Test::Has(search, place) if search.needs_all() == of_all => searched_tokens(column, *search, &self.values[*place]),
+            _ => None,
+        });
+        let mut tokens = lists.next().ok_or(NoRanges::Unsuited)?;
+        if of_all {
+            tokens = tokens.into_iter().chain(lists.flatten()).take(TOKENS_MAX).collect();
+        }
+        for token in tokens {
+            let mut prefix = Vec::new();
+            encode(self.key.columns[0], &Datum::Int8(token), &mut prefix)?;
+            out.push(KeyRange::prefix(&prefix));
+        }
+        Ok(())
+    }
+
+    /// The encoded values of one column that a test leaves.
+    fn range(&self, column: KeyColumn, test: &Test<usize>) -> Result<KeyRange, NoRanges> {
+        let Some(value) = test.values().first().map(|place| &*self.values[*place]) else { return Ok(not_null()) };
+        match (test, value) {
+            (_, Datum::Null) => Ok(nothing()),
+            (Test::Compare(op, _), value) => compared(column, *op, value),
+            (Test::InZone(op, _), Datum::Timestamp(instant)) => {
+                let (earliest, latest) = local_times(*instant, self.zone).ok_or(NoRanges::Unsuited)?;
+                let from = compared(column, Operator::GtEq, &Datum::Timestamp(earliest))?;
+                let to = compared(column, Operator::LtEq, &Datum::Timestamp(latest))?;
+                Ok(match op {
+                    Operator::Gt | Operator::GtEq => from,
+                    Operator::Lt | Operator::LtEq => to,
+                    _ => from.intersect(&to),
+                })
+            }
+            (Test::Like(_), Datum::Text(pattern)) => starting(column, fixed_start(pattern)),
+            (Test::StartsWith(_), Datum::Text(start)) => starting(column, start.clone()),
+            _ => Err(NoRanges::Unsuited),
+        }
+    }
+}
+
+/// Whether one of some searches matches only rows with all its tokens.
+pub(crate) fn needs_all(searches: &[Test<usize>]) -> bool {
+    searches.iter().any(|test| matches!(test, Test::Has(search, _) if search.needs_all()))
+}
+
+fn encode(column: KeyColumn, value: &Datum, out: &mut Vec<u8>) -> Result<(), NoRanges> {
+    column.encode(value, out).map_err(|_| NoRanges::Unsuited)
+}
+
+fn not_null() -> KeyRange {
+    KeyRange { lo: Bytes::from_static(&[VALUE]), hi: Some(Bytes::from_static(&[VALUE + 1])) }
+}
+
+fn nothing() -> KeyRange {
+    KeyRange { lo: Bytes::new(), hi: Some(Bytes::new()) }
+}
+
+fn compared(column: KeyColumn, op: Operator, value: &Datum) -> Result<KeyRange, NoRanges> {
+    let is_lower = matches!(op, Operator::Gt | Operator::GtEq);
+    let (bound, is_included) = match fit(value, column.ty).ok_or(NoRanges::Unsuited)? {
+        Fit::Exactly(bound) => (bound, matches!(op, Operator::GtEq | Operator::LtEq)),
+        Fit::After(floor) => (Cow::Owned(floor), !is_lower),
+        Fit::BelowAll => return Ok(if is_lower { not_null() } else { nothing() }),
+        Fit::AboveAll => return Ok(if is_lower { nothing() } else { not_null() }),
+    };
+    let mut encoded = Vec::with_capacity(16);
+    encode(column, &bound, &mut encoded)?;
+    // In a descending column the upper bound comes first.
+    let is_first = is_lower != column.descending;
+    let edge = if is_first == is_included { Some(Bytes::from(encoded)) } else { successor(&encoded) };
+    Ok(if is_first { KeyRange { lo: edge.ok_or(NoRanges::Unsuited)?, hi: None } } else { KeyRange { lo: Bytes::new(), hi: edge } })
+}
+
+fn starting(column: KeyColumn, start: String) -> Result<KeyRange, NoRanges> {
+    let mut encoded = Vec::with_capacity(start.len() + 2);
+    encode(column, &Datum::Text(start), &mut encoded)?;
+    // The byte that ends a text.
+    encoded.pop();
+    Ok(KeyRange::prefix(&encoded))
+}

@@ -1,0 +1,162 @@
+//! A table's own key and its indexes, in one form.
+
+use std::sync::Arc;
+
+use catalog::objects::{Index, IndexScope, IndexState, RowComputation};
+use catalog::state::CatalogState;
+use common::ids::RelationId;
+use common::types::{Scalar, SqlType};
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::error::Result;
+use datafusion::execution::context::ExecutionProps;
+use datafusion::logical_expr::utils::split_conjunction_owned;
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, lit};
+use partition::key::KeySchema;
+use query::errors::raise;
+use query::inverted::{is_inverted, searched_type};
+use query::stored_expression;
+
+use crate::access::terms::{Term, Test};
+use crate::expression::folded;
+use crate::relation::TableItem;
+use crate::slots::{column, not_covered, slot_of, slots_in, substituted};
+
+/// Keys in an order.
+#[derive(Debug)]
+pub(crate) struct Structure {
+    /// `None`: the table itself.
+    pub(crate) index: Option<Arc<Index>>,
+    /// Whose partitions it lies in.
+    pub(crate) cut_by: RelationId,
+    /// An index that is not unique goes on with the table's key, unless a hash value stands before that.
+    pub(crate) key: KeySchema,
+    /// For each column of the key; `None` for one that statements cannot name.
+    pub(crate) subjects: Vec<Option<Expr>>,
+    /// So many first columns have other values in each row, if any do.
+    pub(crate) unique: Option<usize>,
+    /// So many first columns choose the partition; `None` for a local index.
+    pub(crate) routing: Option<usize>,
+    /// What holds for the rows of a partial index.
+    pub(crate) predicate: Vec<Expr>,
+    /// Of an inverted index, which is a structure for each of its columns: the column's place, its value and its type.
+    pub(crate) searched: Option<(usize, Expr, SqlType)>,
+}
+
+/// The table, and then those of its indexes that can be read.
+pub(crate) fn structures(item: &TableItem, catalog: &CatalogState, props: &ExecutionProps) -> Result<Vec<Arc<Structure>>> {
+    let (table, partitioning) = (&item.table, &item.table.partitioning);
+    let own = Structure {
+        index: None,
+        cut_by: table.storage,
+        key: partitioning.key.clone(),
+        subjects: partitioning.key_columns.iter().map(|attnum| item.column(*attnum)).collect(),
+        unique: Some(partitioning.key_columns.len()),
+        routing: Some(partitioning.columns.len()),
+        predicate: Vec::new(),
+        searched: None,
+    };
+    let mut all = vec![Arc::new(own)];
+    for index in catalog.indexes_of(table).filter(|index| index.state == IndexState::Ready && (index.has_entries() || is_inverted(index))) {
+        let (cut_by, mut key, routing) = match &index.scope {
+            IndexScope::Local => (table.storage, index.key.clone(), None),
+            IndexScope::Global { partitioning, .. } => (index.storage, partitioning.key.clone(), Some(partitioning.columns.len())),
+        };
+        let mut subjects = Vec::with_capacity(index.columns.len());
+        for indexed in &index.columns {
+            subjects.push(match &indexed.expression {
+                Some(expression) => Some(over_slots(expression, item, props)?),
+                None => item.column(indexed.attnum),
+            });
+        }
+        let predicate = index.predicate.as_ref().map(|predicate| over_slots(predicate, item, props)).transpose()?;
+        let (unique, predicate) = (index.unique.then_some(index.columns.len()), predicate.map(split_conjunction_owned).unwrap_or_default());
+        let structure = |key, subjects, searched| {
+            let (index, predicate) = (Some(Arc::clone(index)), predicate.clone());
+            Arc::new(Structure { index, cut_by, key, subjects, unique, routing, predicate, searched })
+        };
+        if is_inverted(index) {
+            let searched = |(at, subject): (usize, Option<Expr>)| Some((at, subject?, searched_type(table, &index.columns[at])?));
+            all.extend(
+                subjects.into_iter().enumerate().filter_map(searched).map(|searched| structure(key.clone(), Vec::new(), Some(searched))),
+            );
+            continue;
+        }
+        if !index.unique && partitioning.key.hash_columns == 0 {
+            key.columns.extend(&partitioning.key.columns);
+            subjects.extend(all[0].subjects.iter().cloned());
+        }
+        all.push(structure(key, subjects, None));
+    }
+    Ok(all)
+}
+
+/// What an index computes, in the form that conditions have.
+fn over_slots(computation: &RowComputation, item: &TableItem, props: &ExecutionProps) -> Result<Expr> {
+    let translate = |part: Expr| match (slot_of(&part).map(|place| item.slot_at(place)), part) {
+        (Some(Some(slot)), _) => Ok(column(slot)),
+        (Some(None), _) => not_covered("an index on a hidden column"),
+        (None, Expr::Alias(alias)) => Ok(*alias.expr),
+        (None, other) => folded(other, props),
+    };
+    Ok(stored_expression::decode(&computation.code).map_err(raise)?.transform_up(|part| translate(part).map(Transformed::yes))?.data)
+}
+
+/// Whether a key gives a value back as it was.
+pub(crate) fn is_lossless(ty: SqlType) -> bool {
+    use Scalar::{Bool, Bytea, Date, Enum, Int2, Int4, Int8, Oid, Text, Time, Timestamp, Timestamptz, Uuid, Varchar};
+    !ty.is_array
+        && matches!(
+            ty.scalar,
+            Bool | Int2 | Int4 | Int8 | Text | Varchar | Bytea | Uuid | Date | Time | Timestamp | Timestamptz | Oid | Enum(_)
+        )
+}
+
+impl Structure {
+    pub(crate) fn is_asynchronous(&self) -> bool {
+        self.index.as_ref().is_some_and(|index| index.is_asynchronous())
+    }
+
+    pub(crate) fn is_global(&self) -> bool {
+        self.index.is_some() && self.routing.is_some()
+    }
+}
+
+/// Whether terms imply a part of a partial index's condition; if that depends on parameters, what must hold of these.
+pub(crate) fn implication(predicate: &Expr, terms: &[&Term], props: &ExecutionProps) -> Option<Vec<Expr>> {
+    if let Expr::IsNotNull(operand) = predicate
+        && terms.iter().any(|term| term.subject.expr == **operand && term.test != Test::IsNull)
+    {
+        return Some(Vec::new());
+    }
+    let known = terms.iter().filter(|term| term.test.values().iter().all(|value| !value.any_column_refs()));
+    let settled = |guards: Vec<Expr>| {
+        let simplified = |guard: Expr| guard.transform_up(|part| folded(part, props).map(Transformed::yes)).ok().map(|done| done.data);
+        let mut guards: Vec<Expr> = guards.into_iter().map(simplified).collect::<Option<_>>()?;
+        guards.retain(|guard| *guard != lit(true));
+        guards.iter().all(|guard| guard.as_literal().is_none()).then_some(guards)
+    };
+    known.filter_map(|term| settled(by_values(predicate, term).or_else(|| by_bound(predicate, term))?)).min_by_key(Vec::len)
+}
+
+/// The condition for each value that its only column may have.
+fn by_values(predicate: &Expr, term: &Term) -> Option<Vec<Expr>> {
+    let (slot, Test::OneOf(values)) = (slot_of(&term.subject.expr)?, &term.test) else { return None };
+    if !term.subject.is_bare() || !is_lossless(term.subject.ty) || slots_in(predicate).into_iter().ne([slot]) {
+        return None;
+    }
+    values.iter().map(|value| substituted(predicate, &[(slot, value.clone())]).ok()).collect()
+}
+
+/// `a > 10` implies `a > 5`, because `10 >= 5`.
+fn by_bound(predicate: &Expr, term: &Term) -> Option<Vec<Expr>> {
+    use Operator::{Gt, GtEq, Lt, LtEq};
+    let (Expr::BinaryExpr(BinaryExpr { left, op, right }), Test::Compare(known, value)) = (predicate, &term.test) else { return None };
+    let op = match (known, op) {
+        _ if **left != term.subject.side || right.any_column_refs() => return None,
+        (GtEq, Gt) | (LtEq, Lt) => *op,
+        (Gt | GtEq, Gt | GtEq) => GtEq,
+        (Lt | LtEq, Lt | LtEq) => LtEq,
+        _ => return None,
+    };
+    Some(vec![binary_expr(value.clone(), op, Expr::clone(right))])
+}

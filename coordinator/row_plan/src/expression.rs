@@ -1,0 +1,173 @@
+//! Expressions that are compiled once and computed over columns.
+//!
+//! Parameters, and the settings and clock of the statement, are put into a copy of the compiled expression when it is computed.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
+use arrow::datatypes::{Field, FieldRef, Schema, SchemaRef};
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::{Column, DFSchema, ScalarValue};
+use datafusion::error::{DataFusionError, Result};
+use datafusion::execution::context::ExecutionProps;
+use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
+use datafusion::logical_expr::{Expr, Volatility};
+use datafusion::physical_expr::expressions::{self, Literal};
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr, create_physical_expr};
+use functions::effects::has_part;
+use query::memory::batch_sizes::fixed_width;
+use query::optimizer::short_circuit;
+use query::optimizer::simplify::computed;
+
+use crate::slots::{Slot, Slots, not_covered, parameter_of, slot_of, slots_in};
+
+/// A plan keeps no larger constant.
+const CONSTANT_BYTES_MAX: usize = 1 << 20;
+
+/// An expression over slots and parameters.
+#[derive(Debug)]
+pub(crate) struct Expression {
+    pub(crate) source: Expr,
+    pub(crate) slots: Vec<Slot>,
+    pub(crate) kind: Kind,
+}
+
+#[derive(Debug)]
+pub(crate) enum Kind {
+    Slot(Slot),
+    Constant(ScalarValue),
+    Parameter(usize),
+    Computed(Box<Computed>),
+}
+
+#[derive(Debug)]
+pub(crate) struct Computed {
+    /// Over the slots, and behind them the parameters.
+    physical: Arc<dyn PhysicalExpr>,
+    /// Of the slots.
+    schema: SchemaRef,
+    parameters: Vec<usize>,
+    pub(crate) reads_session: bool,
+    pub(crate) is_volatile: bool,
+    pub(crate) may_widen: bool,
+}
+
+impl Expression {
+    pub(crate) fn value(expr: &Expr, slots: &Slots, props: &ExecutionProps) -> Result<Self> {
+        Self::compile(expr, short_circuit::guarded, slots, props)
+    }
+
+    /// One whose NULL counts as FALSE.
+    pub(crate) fn condition(expr: &Expr, slots: &Slots, props: &ExecutionProps) -> Result<Self> {
+        Self::compile(expr, short_circuit::condition, slots, props)
+    }
+
+    fn compile(expr: &Expr, guard: fn(Expr) -> Result<Expr>, all: &Slots, props: &ExecutionProps) -> Result<Self> {
+        let slots: Vec<Slot> = slots_in(expr).into_iter().collect();
+        let kind = match (slot_of(expr), parameter_of(expr), expr.as_literal()) {
+            (Some(slot), ..) => Kind::Slot(slot),
+            (_, Some(at), _) => Kind::Parameter(at),
+            (.., Some(value)) => Kind::Constant(value.clone()),
+            _ => Kind::Computed(Box::new(Computed::new(guard(expr.clone())?, &slots, all, props)?)),
+        };
+        Ok(Self { source: expr.clone(), slots, kind })
+    }
+
+    pub(crate) fn is_volatile(&self) -> bool {
+        matches!(&self.kind, Kind::Computed(computed) if computed.is_volatile)
+    }
+}
+
+impl Computed {
+    fn new(expr: Expr, slots: &[Slot], all: &Slots, props: &ExecutionProps) -> Result<Self> {
+        let field = |name: String, ty: &_| Arc::new(Field::new(name, Clone::clone(ty), true));
+        let mut fields: Vec<FieldRef> = slots.iter().map(|slot| field(slot.to_string(), all.ty(*slot))).collect();
+        let schema = Arc::new(Schema::new(fields.clone()));
+        let (reads_session, is_volatile, may_widen) = (reads_session(&expr), expr.is_volatile(), may_widen(&expr));
+        let mut parameters = Vec::new();
+        let as_column = |part: Expr| {
+            let (Expr::Placeholder(placeholder), Some(at)) = (&part, parameter_of(&part)) else { return Ok(Transformed::no(part)) };
+            if let Some(typed) = placeholder.field.as_ref().filter(|_| !parameters.contains(&at)) {
+                parameters.push(at);
+                fields.push(field(placeholder.id.clone(), typed.data_type()));
+            }
+            Ok(Transformed::yes(Expr::Column(Column::new_unqualified(&placeholder.id))))
+        };
+        let expr = expr.transform_up(as_column)?.data;
+        let columns = DFSchema::from_unqualified_fields(fields.into(), HashMap::new())?;
+        let physical = create_physical_expr(&expr, &columns, props, &PhysicalPlanningContext::default())?;
+        Ok(Self { physical, schema, parameters, reads_session, is_volatile, may_widen })
+    }
+
+    /// The expression for one execution.
+    pub(crate) fn bound(
+        &self,
+        mut parameter: impl FnMut(usize) -> Result<ScalarValue>,
+        session: Option<&Arc<ConfigOptions>>,
+    ) -> Result<Arc<dyn PhysicalExpr>> {
+        if self.parameters.is_empty() && !self.reads_session {
+            return Ok(Arc::clone(&self.physical));
+        }
+        let bind = |part: Arc<dyn PhysicalExpr>| -> Result<Transformed<Arc<dyn PhysicalExpr>>> {
+            let place =
+                part.downcast_ref::<expressions::Column>().and_then(|column| column.index().checked_sub(self.schema.fields().len()));
+            if let Some(place) = place {
+                return Ok(Transformed::yes(Arc::new(Literal::new(parameter(self.parameters[place])?))));
+            }
+            let Some(call) =
+                part.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.fun().signature().volatility != Volatility::Immutable)
+            else {
+                return Ok(Transformed::no(part));
+            };
+            let session = session.ok_or_else(|| DataFusionError::Internal("a row plan reads a session that it was not given".into()))?;
+            let (function, result) = (Arc::new(call.fun().clone()), call.return_field(&self.schema)?);
+            Ok(Transformed::yes(Arc::new(ScalarFunctionExpr::new(
+                call.name(),
+                function,
+                call.args().to_vec(),
+                result,
+                Arc::clone(session),
+            ))))
+        };
+        Ok(Arc::clone(&self.physical).transform_up(bind)?.data)
+    }
+
+    /// The columns of its slots as what it is computed over.
+    pub(crate) fn batch(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
+        Ok(RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &RecordBatchOptions::new().with_row_count(Some(rows)))?)
+    }
+}
+
+/// Whether an expression reads the clock, the settings or the catalog.
+pub(crate) fn reads_session(expr: &Expr) -> bool {
+    has_part(expr, |part| matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable))
+}
+
+/// Whether an expression may compute values of any size.
+pub(crate) fn may_widen(expr: &Expr) -> bool {
+    has_part(expr, |part| match functions::described_call(part) {
+        // A cast makes little more of a value than it was.
+        Some(call) if matches!(call.name, "cast" | "assign" | "numeric_bytes") || call.name.ends_with("_key") => false,
+        Some(call) => fixed_width(&call.result.arrow()).is_none() || call.name.starts_with("set_of_"),
+        None => false,
+    })
+}
+
+/// An immutable operation on constants as its value; any other expression as it is.
+pub(crate) fn folded(part: Expr, props: &ExecutionProps) -> Result<Expr> {
+    let computes = match &part {
+        Expr::ScalarFunction(call) => call.func.signature().volatility == Volatility::Immutable,
+        Expr::BinaryExpr(_) | Expr::Like(_) | Expr::Not(_) | Expr::Cast(_) | Expr::InList(_) | Expr::IsNull(_) | Expr::IsNotNull(_) => true,
+        _ => false,
+    };
+    let step = |operand: &Expr| Ok(if operand.as_literal().is_some() { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop });
+    if !computes || part.apply_children(step)? == TreeNodeRecursion::Stop {
+        return Ok(part);
+    }
+    match computed(&part, props)? {
+        Expr::Literal(value, _) if value.size() > CONSTANT_BYTES_MAX => not_covered("so large a constant"),
+        constant => Ok(constant),
+    }
+}

@@ -1,0 +1,39 @@
+//! The settings that choose among plans. None of them changes an answer.
+
+/// `partita.executor`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Executor {
+    /// Row plans for statements that touch few rows, DataFusion for the others.
+    Auto,
+    /// Row plans wherever there are any.
+    Row,
+    /// DataFusion alone.
+    Batch,
+}
+
+/// See the module.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Planning {
+    pub executor: Executor,
+    pub index_scans: bool,
+    pub index_only_scans: bool,
+    pub hash_joins: bool,
+}
+
+impl Planning {
+    pub(super) const DEFAULT: Self = Self { executor: Executor::Auto, index_scans: true, index_only_scans: true, hash_joins: true };
+
+    /// Takes the value of a setting; answers whether it is one of these.
+    pub(super) fn set(&mut self, name: &str, value: &str) -> bool {
+        match (name, value) {
+            ("partita.executor", "row") => self.executor = Executor::Row,
+            ("partita.executor", "batch") => self.executor = Executor::Batch,
+            ("partita.executor", _) => self.executor = Executor::Auto,
+            ("enable_indexscan", _) => self.index_scans = value == "on",
+            ("enable_indexonlyscan", _) => self.index_only_scans = value == "on",
+            ("enable_hashjoin", _) => self.hash_joins = value == "on",
+            _ => return false,
+        }
+        true
+    }
+}

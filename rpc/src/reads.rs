@@ -1,0 +1,93 @@
+//! [`WorkerApi::read`](crate::worker_api::WorkerApi::read): many lookups in one table or index, in one call to a group.
+
+use bytes::Bytes;
+use common::ids::{RelationId, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use crate::worker_api::{PartitionRef, ReadContext};
+
+/// Lookups in the partitions of one group, all at one timestamp.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadRequest {
+    pub context: ReadContext,
+    /// The table or global index whose partitions are named.
+    pub relation: RelationId,
+    pub source: ReadSource,
+    /// Each lookup is some spans that do not overlap.
+    pub lookups: Vec<Vec<Span>>,
+    pub order: ReadOrder,
+    /// Each lookup gives no more than its first rows.
+    pub limit: Option<u32>,
+    /// All lookups together; with more, the answer is [`ReadResponse::TooLarge`].
+    pub rows_max: u32,
+    pub bytes_max: u32,
+}
+
+/// What is scanned, and what is answered.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum ReadSource {
+    /// The relation itself.
+    Relation,
+    /// The entries of a local index.
+    Entries(RelationId),
+    /// The rows that the entries of a local index stand for.
+    Rows(RelationId),
+}
+
+/// Keys in one partition. Those of a local index are without the partition's prefix.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct Span {
+    pub partition: PartitionRef,
+    pub lo: Bytes,
+    pub end: SpanEnd,
+}
+
+/// Where a span ends.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub enum SpanEnd {
+    /// It is one key.
+    Key,
+    Before(Bytes),
+    Open,
+}
+
+/// The order of a lookup's rows: that of the scanned keys.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ReadOrder {
+    /// So many first bytes do not count: the hash prefix. They are the same within each span.
+    pub ignored: u8,
+    pub reverse: bool,
+}
+
+impl ReadOrder {
+    /// The part of a key that counts.
+    pub fn of(self, key: &[u8]) -> &[u8] {
+        key.get(usize::from(self.ignored)..).unwrap_or_default()
+    }
+
+    /// Which of two keys comes first.
+    pub fn compare(self, left: &[u8], right: &[u8]) -> std::cmp::Ordering {
+        let order = self.of(left).cmp(self.of(right));
+        if self.reverse { order.reverse() } else { order }
+    }
+}
+
+/// A row or an entry that a lookup has found.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hit {
+    /// The key that was scanned.
+    pub key: Bytes,
+    /// The row's own key, if it was found through an index.
+    pub row_key: Option<Bytes>,
+    /// As [`FoundRow::version`](crate::worker_api::FoundRow::version).
+    pub version: Timestamp,
+    pub value: Bytes,
+}
+
+/// The answer to a [`ReadRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReadResponse {
+    /// For each lookup.
+    Found(Vec<Vec<Hit>>),
+    TooLarge,
+}

@@ -1,0 +1,203 @@
+//! Batched lookups in a table or an index ([`rpc::reads`]).
+//!
+//! All spans are scanned first, and rows are fetched for index entries only when these have turned out to be few enough: a request that is too large costs
+//! little. With a limit, a span is left as soon as its keys are behind the last of the rows that are wanted so far.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use common::ids::{RelationId, ShardId, Timestamp, TransactionId};
+use partition::range::successor;
+use rpc::reads::{Hit, ReadRequest, ReadResponse, ReadSource, Span, SpanEnd};
+use storage::{Engine, ReadOutcome, ScanEnd, ScanRange, View};
+
+use crate::core::Core;
+use crate::error::Result;
+use crate::index::entries::{PARTITION_PREFIX, partition_prefix, stored_key, with_prefix};
+use crate::read::point::Reader;
+
+/// A request that may touch more rows and spans than this is read away from the runtime's threads.
+const INLINE_ROWS: usize = 2_048;
+
+impl Core {
+    /// See [`rpc::worker_api::WorkerApi::read`].
+    pub(crate) async fn read_spans(self: &Arc<Self>, request: ReadRequest) -> Result<ReadResponse> {
+        let (relation, context) = (request.relation, request.context);
+        let mut firsts: Vec<&Span> = request.lookups.iter().flatten().collect();
+        let (spans, index) = (firsts.len(), index_of(request.source));
+        firsts.sort_unstable_by_key(|span| span.partition.id);
+        firsts.dedup_by_key(|span| span.partition);
+        for span in firsts {
+            self.admit_reads(&context, relation, span.partition).await?;
+            if index.is_none() {
+                self.activity.count(self.clock.as_ref(), (relation, span.partition.id), &span.lo, 0);
+            }
+        }
+        let limited = request.limit.map_or(usize::MAX, |limit| (limit as usize).saturating_mul(request.lookups.len()));
+        let is_short = spans + limited.min(request.rows_max as usize) <= INLINE_ROWS;
+        let reader = self.run(relation, context.at, SpanReader { request, is_short, response: ReadResponse::TooLarge }).await?;
+        if let (Some(index), rpc::worker_api::ReadAt::Snapshot(at)) = (index, context.at) {
+            self.refuse_removed(index, at)?;
+        }
+        self.require_known(&context)?;
+        Ok(reader.response)
+    }
+}
+
+fn index_of(source: ReadSource) -> Option<RelationId> {
+    match source {
+        ReadSource::Relation => None,
+        ReadSource::Entries(index) | ReadSource::Rows(index) => Some(index),
+    }
+}
+
+struct SpanReader {
+    request: ReadRequest,
+    is_short: bool,
+    response: ReadResponse,
+}
+
+impl Reader for SpanReader {
+    fn is_short(&self) -> bool {
+        self.is_short
+    }
+
+    /// Begins again after an undecided transaction.
+    fn go_on(&mut self, engine: &Engine, at: Timestamp) -> Result<Option<TransactionId>> {
+        let request = &self.request;
+        let (rows_left, bytes_left) = (request.rows_max as usize, request.bytes_max as usize);
+        self.response = match (Pass { request, engine, at, views: Vec::new(), rows_left, bytes_left }).all() {
+            Ok(found) => ReadResponse::Found(found),
+            Err(Halt::TooLarge) => ReadResponse::TooLarge,
+            Err(Halt::Undecided(transaction)) => return Ok(Some(transaction)),
+            Err(Halt::Failed(error)) => return Err(error),
+        };
+        Ok(None)
+    }
+
+    fn restart(&mut self) {
+        self.response = ReadResponse::TooLarge;
+    }
+}
+
+/// Why a pass has no answer.
+enum Halt {
+    TooLarge,
+    Undecided(TransactionId),
+    Failed(crate::error::WorkerError),
+}
+
+impl Halt {
+    fn failed(error: impl Into<crate::error::WorkerError>) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+/// One attempt at a request.
+struct Pass<'a> {
+    request: &'a ReadRequest,
+    engine: &'a Engine,
+    at: Timestamp,
+    views: Vec<(ShardId, View)>,
+    rows_left: usize,
+    bytes_left: usize,
+}
+
+impl Pass<'_> {
+    fn all(mut self) -> std::result::Result<Vec<Vec<Hit>>, Halt> {
+        let request = self.request;
+        let found = request.lookups.iter().map(|spans| self.lookup(spans)).collect::<std::result::Result<Vec<_>, Halt>>()?;
+        let follows = matches!(request.source, ReadSource::Rows(_));
+        let mut finished = |(shard, hit)| if follows { self.row_of(shard, hit) } else { Ok(hit) };
+        found.into_iter().map(|hits| hits.into_iter().map(&mut finished).collect()).collect()
+    }
+
+    fn view(&mut self, shard: ShardId) -> &View {
+        let at = self.views.iter().position(|(known, _)| *known == shard).unwrap_or_else(|| {
+            self.views.push((shard, self.engine.view(shard)));
+            self.views.len() - 1
+        });
+        &self.views[at].1
+    }
+
+    fn lookup(&mut self, spans: &[Span]) -> std::result::Result<Vec<(ShardId, Hit)>, Halt> {
+        let (order, limit) = (self.request.order, self.request.limit.map_or(usize::MAX, |limit| limit as usize));
+        let sort = |hits: &mut Vec<(ShardId, Hit)>| hits.sort_by(|(_, left), (_, right)| order.compare(&left.key, &right.key));
+        let (mut hits, mut last) = (Vec::new(), None);
+        for span in spans {
+            let before = hits.len();
+            self.span(span, last.as_ref(), &mut hits)?;
+            if hits.len() >= limit && hits.len() > before && spans.len() > 1 {
+                sort(&mut hits);
+                self.bytes_left += hits.drain(limit..).map(|(_, hit)| hit.key.len() + hit.value.len()).sum::<usize>();
+                last = hits.last().map(|(_, hit)| hit.key.clone());
+            }
+            if hits.len() > self.rows_left {
+                return Err(Halt::TooLarge);
+            }
+        }
+        if spans.len() > 1 {
+            sort(&mut hits);
+        }
+        self.rows_left -= hits.len();
+        Ok(hits)
+    }
+
+    /// Adds the first keys of a span that come before `last`.
+    fn span(&mut self, span: &Span, last: Option<&Bytes>, hits: &mut Vec<(ShardId, Hit)>) -> std::result::Result<(), Halt> {
+        let ReadRequest { context, relation, source, order, limit, .. } = *self.request;
+        let (index, shard, at) = (index_of(source), span.partition.shard, self.at);
+        let whole = |key: &Bytes| if index.is_some() { with_prefix(span.partition.id, key) } else { key.clone() };
+        let lo = whole(&span.lo);
+        let hi = match &span.end {
+            SpanEnd::Key => {
+                let found = self.get(shard, index.unwrap_or(relation), &lo)?;
+                hits.extend(found.map(|(version, value)| (shard, Hit { key: span.lo.clone(), row_key: None, version, value })));
+                return Ok(());
+            }
+            SpanEnd::Before(hi) => Some(whole(hi)),
+            SpanEnd::Open => index.and_then(|_| successor(&partition_prefix(span.partition.id))),
+        };
+        let range = ScanRange { relation: index.unwrap_or(relation), lo: &lo, hi: hi.as_deref(), reverse: order.reverse };
+        let prefix = if index.is_some() { PARTITION_PREFIX } else { 0 };
+        // One row more than may be answered shows that there are too many.
+        let mut rows_left = limit.map_or(usize::MAX, |limit| limit as usize).min(self.rows_left + 1);
+        let (bytes_left, mut bytes) = (self.bytes_left, 0);
+        let end = self.view(shard).scan(range, at, context.own, &mut |key, version, value| {
+            let key = key.get(prefix..).unwrap_or_default();
+            if rows_left == 0 || last.is_some_and(|last| order.compare(key, last).is_gt()) {
+                return ControlFlow::Break(());
+            }
+            let mut both = Bytes::from([key, value].concat());
+            (rows_left, bytes) = (rows_left - 1, bytes + both.len());
+            hits.push((shard, Hit { key: both.split_to(key.len()), row_key: None, version, value: both }));
+            if rows_left == 0 || bytes > bytes_left { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        match end.map_err(Halt::failed)? {
+            ScanEnd::Undecided(transaction) => Err(Halt::Undecided(transaction)),
+            ScanEnd::Done | ScanEnd::Stopped => self.spend(bytes),
+        }
+    }
+
+    fn get(&mut self, shard: ShardId, relation: RelationId, key: &[u8]) -> std::result::Result<Option<(Timestamp, Bytes)>, Halt> {
+        let (at, own) = (self.at, self.request.context.own);
+        match self.view(shard).get(relation, key, at, own).map_err(Halt::failed)? {
+            ReadOutcome::Missing => Ok(None),
+            ReadOutcome::Row { version, value } => self.spend(value.len()).map(|()| Some((version, value))),
+            ReadOutcome::Undecided(transaction) => Err(Halt::Undecided(transaction)),
+        }
+    }
+
+    /// The row in place of its entry. If it is gone, its table is being dropped or moved: a scan decides what that means.
+    fn row_of(&mut self, shard: ShardId, entry: Hit) -> std::result::Result<Hit, Halt> {
+        let row_key = entry.value.slice_ref(stored_key(&entry.value).map_err(Halt::Failed)?);
+        let (version, value) = self.get(shard, self.request.relation, &row_key)?.ok_or(Halt::TooLarge)?;
+        Ok(Hit { key: entry.key, row_key: Some(row_key), version, value })
+    }
+
+    fn spend(&mut self, bytes: usize) -> std::result::Result<(), Halt> {
+        self.bytes_left = self.bytes_left.checked_sub(bytes).ok_or(Halt::TooLarge)?;
+        Ok(())
+    }
+}
