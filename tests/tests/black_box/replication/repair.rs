@@ -41,6 +41,8 @@ fn the_copies_of_a_worker_that_is_removed_or_stays_dead_are_rebuilt_elsewhere() 
         await_copies(&mut client, 3);
         nodes.await_health();
     };
+    // The new nodes have no partitions, and a proposal to change that would be a row of partita.health.
+    run(&mut client, "ALTER SYSTEM SET partita.rebalance = 'manual'");
     assert_ne!(refusal(&mut client, "SELECT partita.remove_worker(77)").code, "XX000");
 
     // One that runs hands its copies over, and then ends.
