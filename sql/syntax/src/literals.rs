@@ -57,6 +57,8 @@ enum Place {
     AfterIn,
     Element,
     AfterElement,
+    /// Between SET and WHERE, where `=` assigns: a constant that does not fit its column is an error even if no row matches.
+    Assignments,
 }
 
 impl Place {
@@ -64,6 +66,9 @@ impl Place {
         let is = |word: &str| token.eq_ignore_ascii_case(word);
         match self {
             _ if token.trim_ascii().is_empty() => self,
+            Self::Assignments if is("where") => Self::Other,
+            Self::Assignments => self,
+            _ if is("set") => Self::Assignments,
             Self::LowerBound if is_literal => Self::AfterLowerBound,
             Self::Element if is_literal => Self::AfterElement,
             Self::AfterLowerBound if is("and") => Self::Operand,
@@ -234,6 +239,8 @@ mod tests {
         let template = "select 1, d->>'k' from t where d->>'k' = $1 and a in ($2, $3) and b between $4 and $5 and 6 < c and e >= 7 / 0 order by 1 limit 8";
         assert_eq!(lift(text, Which::Compared).map(|lifted| lifted.template).as_deref(), Some(template));
         assert!(lift("select a from t where b = 1", Which::All).is_some_and(|lifted| lifted.are_compared));
+        let update = lift("update t set a = 'x' where b = 1", Which::Compared);
+        assert_eq!(update.map(|lifted| lifted.template).as_deref(), Some("update t set a = 'x' where b = $1"));
         assert!(lift("select a + 1 from t where b = 1", Which::All).is_some_and(|lifted| !lifted.are_compared));
     }
 
