@@ -56,7 +56,7 @@ async fn connect(url: Option<&str>) -> Result<Client, ServerError> {
         config.connect_timeout(CONNECT_LIMIT);
     }
     let (client, connection) = config.connect(NoTls).await.map_err(failed("cannot connect"))?;
-    tokio::spawn(connection);
+    common::tasks::spawn("connection", connection);
     Ok(client)
 }
 

@@ -93,7 +93,7 @@ impl Client {
     /// COPY … FROM STDIN.
     pub(super) async fn copy_in(&mut self, mut copy: CopyIn) -> Result<(), Failure> {
         if let Some(path) = copy.file.take() {
-            return self.copy_from_file(copy, &path).await;
+            return Box::pin(self.copy_from_file(copy, &path)).await;
         }
         let (format, count, formats) = shape(copy.format(), copy.columns());
         self.connection.put(&PgWireBackendMessage::CopyInResponse(CopyInResponse::new(format, count, formats)));

@@ -71,7 +71,7 @@ impl Reader for SpanReader {
             Ok(found) => ReadResponse::Found(found),
             Err(Halt::TooLarge) => ReadResponse::TooLarge,
             Err(Halt::Undecided(transaction)) => return Ok(Some(transaction)),
-            Err(Halt::Failed(error)) => return Err(error),
+            Err(Halt::Failed(error)) => return Err(*error),
         };
         Ok(None)
     }
@@ -85,12 +85,12 @@ impl Reader for SpanReader {
 enum Halt {
     TooLarge,
     Undecided(TransactionId),
-    Failed(crate::error::WorkerError),
+    Failed(Box<crate::error::WorkerError>),
 }
 
 impl Halt {
     fn failed(error: impl Into<crate::error::WorkerError>) -> Self {
-        Self::Failed(error.into())
+        Self::Failed(Box::new(error.into()))
     }
 }
 
@@ -191,7 +191,7 @@ impl Pass<'_> {
 
     /// The row in place of its entry. If it is gone, its table is being dropped or moved: a scan decides what that means.
     fn row_of(&mut self, shard: ShardId, entry: Hit) -> std::result::Result<Hit, Halt> {
-        let row_key = entry.value.slice_ref(stored_key(&entry.value).map_err(Halt::Failed)?);
+        let row_key = entry.value.slice_ref(stored_key(&entry.value).map_err(Halt::failed)?);
         let (version, value) = self.get(shard, self.request.relation, &row_key)?.ok_or(Halt::TooLarge)?;
         Ok(Hit { key: entry.key, row_key: Some(row_key), version, value })
     }

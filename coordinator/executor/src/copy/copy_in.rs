@@ -55,7 +55,7 @@ pub struct CopyIn {
 
 /// What takes the rows.
 enum Writer {
-    Table(RowWriter),
+    Table(Box<RowWriter>),
     /// The trigger of a view, with how many it has taken.
     View(Arc<View>, u64),
 }
@@ -151,7 +151,7 @@ pub fn begin(session: &mut SessionState, outer: &Prepared, tree: &Statement) -> 
             let target = Arc::clone(targets.root());
             let written = of_table(&target, Event::Insert);
             let has_consequences = has_more(&targets.members()[0]) || (targets.is_divided() && targets.members().iter().any(has_more));
-            (Some(target), Writer::Table(RowWriter::new(targets)), written, has_consequences)
+            (Some(target), Writer::Table(Box::new(RowWriter::new(targets))), written, has_consequences)
         }
     };
     let transcoder = Transcoder::of(session);

@@ -158,7 +158,7 @@ impl Lowering<'_> {
         let keeps_empty = match unnest.options.null_handling {
             NullHandling::Drop => false,
             NullHandling::PreserveAndExpandEmpty => true,
-            _ => return not_covered("this unnesting"),
+            NullHandling::Preserve => return not_covered("this unnesting"),
         };
         if !unnest.struct_type_columns.is_empty() || outputs.len() != unnest.schema.fields().len() {
             return not_covered("this unnesting");
