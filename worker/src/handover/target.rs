@@ -53,6 +53,7 @@ impl Core {
     pub(super) async fn import(self: &Arc<Self>, id: CatalogVersion, body: &Bytes) -> Result<HandoverReply> {
         let frame = storage::decode_body(body).filter(|frame| frame.iter().all(|(_, record)| matches!(record, Record::Write { .. })));
         let mut frame = frame.ok_or_else(|| WorkerError::Background("the rows of a handover cannot be read".to_owned()))?;
+        // The record of the floor ends the import.
         frame.insert(0, import_marker());
         let is_wanted = |state: &CatalogState| {
             let handover = state.handover(id).filter(|handover| handover.to == self.id);

@@ -13,7 +13,8 @@ pub(crate) type Listener<'a> = dyn FnMut(Timestamp, &Change) -> Result<()> + Sen
 /// Changes of open transactions that are kept in memory; more are read from the log again when they are decided.
 const OPEN_BYTES_MAX: usize = 64 << 20;
 
-/// The first record of a frame whose versions come from another partition. They are no changes.
+/// Precedes versions that come from another partition, and are no changes. They end at the first record that is no write, and not with the frame:
+/// a replicated group joins the frames of one Raft entry.
 pub(crate) fn import_marker() -> (ShardId, Record) {
     (ShardId(0), Record::Opaque(bytes::Bytes::from_static(b"import")))
 }
@@ -100,11 +101,14 @@ impl LogReader {
         frames: Vec<(LogPosition, Frame)>,
         listener: &mut Listener<'_>,
     ) -> Result<Vec<Reread>> {
-        let mut rereads = Vec::new();
+        let (mut rereads, (_, marker)) = (Vec::new(), import_marker());
         for (next, frame) in frames {
-            let is_import = frame.first() == Some(&import_marker());
-            for (_, record) in frame.into_iter().filter(|_| !is_import) {
-                self.take_record(table, record, next, listener, &mut rereads)?;
+            let mut is_import = false;
+            for (_, record) in frame {
+                is_import = record == marker || (is_import && matches!(record, Record::Write { .. }));
+                if !is_import {
+                    self.take_record(table, record, next, listener, &mut rereads)?;
+                }
             }
             self.position = next;
         }
@@ -177,4 +181,32 @@ impl LogReader {
 
 fn tell(table: RelationId, at: Timestamp, changes: &[Change], listener: &mut Listener<'_>) -> Result<()> {
     changes.iter().filter(|change| change.relation == table).try_for_each(|change| listener(at, change))
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    const TABLE: RelationId = RelationId(7);
+
+    fn write(at: u64) -> (ShardId, Record) {
+        let change = Change { relation: TABLE, key: Bytes::from_static(b"key"), value: Some(Bytes::new()), before: None };
+        (ShardId(0), Record::Write { at: Timestamp(at), changes: vec![change] })
+    }
+
+    #[test]
+    fn commits_are_told_from_imports_in_the_same_frame() {
+        let floor = || (ShardId(0), Record::Metadata { key: Bytes::from_static(b"floor"), value: None });
+        let import_first = vec![import_marker(), write(1), write(2), floor(), write(10)];
+        let commit_first = vec![write(11), import_marker(), write(3), floor(), write(12)];
+        let (frames, mut told) = (vec![(LogPosition(1), import_first), (LogPosition(2), commit_first)], Vec::new());
+        let mut listener = |at: Timestamp, _: &Change| {
+            told.push(at.0);
+            Ok(())
+        };
+        LogReader::new(LogPosition(0), Timestamp::MIN).take(TABLE, frames, &mut listener).unwrap();
+        assert_eq!(told, [10, 11, 12]);
+    }
 }
