@@ -17,7 +17,7 @@
 //!    attempt or a new handover, and after it nothing is left that must be done.
 //! 5. **Expire.** The sources stay as *former* partitions, which serve the snapshots from before the switch. Then their rows are removed.
 //!
-//! A schema change of a relation makes its handover begin anew. Invariant: a shard stores only keys that belong to its partitions, its former
+//! A schema change of a relation restarts its handover. Invariant: a shard stores only keys that belong to its partitions, its former
 //! partitions, or the targets of a handover.
 //!
 //! | module | contents |

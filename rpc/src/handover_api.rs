@@ -44,7 +44,7 @@ pub enum HandoverReply {
     InUse,
     /// The attempt has failed.
     Late,
-    /// The source has changed its leader or let go of its log: the handover must begin anew.
+    /// The source has changed its leader or let go of its log: the handover must restart.
     Lost,
     Sample(Vec<Bytes>),
     Activity(Vec<PartitionActivity>),

@@ -52,7 +52,7 @@ pub struct Execution<'a> {
     pub may_store: bool,
     /// The plan is not given up for being slower than DataFusion's.
     pub is_forced: bool,
-    /// Whether the plan is told as text.
+    /// Whether the plan is returned as text.
     pub explains: bool,
     /// Nothing volatile is computed, and the result is without meaning.
     pub is_trial: bool,

@@ -197,16 +197,16 @@ mod tests {
     }
 
     #[test]
-    fn commits_are_told_from_imports_in_the_same_frame() {
+    fn commits_are_kept_beside_imports_in_the_same_frame() {
         let floor = || (ShardId(0), Record::Metadata { key: Bytes::from_static(b"floor"), value: None });
         let import_first = vec![import_marker(), write(1), write(2), floor(), write(10)];
         let commit_first = vec![write(11), import_marker(), write(3), floor(), write(12)];
-        let (frames, mut told) = (vec![(LogPosition(1), import_first), (LogPosition(2), commit_first)], Vec::new());
+        let (frames, mut stamps) = (vec![(LogPosition(1), import_first), (LogPosition(2), commit_first)], Vec::new());
         let mut listener = |at: Timestamp, _: &Change| {
-            told.push(at.0);
+            stamps.push(at.0);
             Ok(())
         };
         LogReader::new(LogPosition(0), Timestamp::MIN).take(TABLE, frames, &mut listener).unwrap();
-        assert_eq!(told, [10, 11, 12]);
+        assert_eq!(stamps, [10, 11, 12]);
     }
 }

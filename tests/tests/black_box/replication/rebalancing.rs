@@ -90,15 +90,15 @@ fn the_commands_drain_and_rebalance() {
         (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
     };
     let mut expect = |arguments: &[&str], end: &str, spread_after: &str| {
-        let (is_success, told) = partita(arguments);
-        assert!(is_success && told.ends_with(end), "{told}");
-        assert_eq!(run(&mut client, &spread("t")), spread_after, "{told}");
+        let (is_success, printed) = partita(arguments);
+        assert!(is_success && printed.ends_with(end), "{printed}");
+        assert_eq!(run(&mut client, &spread("t")), spread_after, "{printed}");
     };
     expect(&["rebalance"], "more even.\n", "2|2|3");
     expect(&["drain", "3"], "Nothing was changed.\n", "2|2|3");
     expect(&["drain", "3", "--yes"], "is done.\n", "3|3|2");
     expect(&["rebalance"], "Nothing was changed.\n", "3|3|2");
     expect(&["rebalance", "--yes"], "is done.\n", "2|2|3");
-    let (is_success, told) = partita(&["drain", "9"]);
-    assert!(!is_success && told.contains("worker 9"), "{told}");
+    let (is_success, printed) = partita(&["drain", "9"]);
+    assert!(!is_success && printed.contains("worker 9"), "{printed}");
 }
