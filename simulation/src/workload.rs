@@ -310,9 +310,13 @@ impl Client {
             }
             Step::GiveUp => self.run_one(connection, &format!("delete from owners where id = {}", self.key())).await,
             Step::Savepoint => {
-                *savepoints += 1;
-                record.events.push(Event::Savepoint);
-                self.run_one(connection, "savepoint s").await
+                // It can fail, because it sends the buffered writes. Then the savepoint does not exist.
+                let next = self.run_one(connection, "savepoint s").await;
+                if matches!(next, Next::GoOn(_)) {
+                    *savepoints += 1;
+                    record.events.push(Event::Savepoint);
+                }
+                next
             }
             Step::RollBack if *savepoints == 0 => Next::GoOn(Vec::new()),
             Step::RollBack => {

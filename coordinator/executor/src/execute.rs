@@ -43,6 +43,7 @@ pub async fn execute(
     if let Some(denied) = &prepared.denied {
         return Err(Report::clone(denied));
     }
+    require_own_writes(session, prepared, origin)?;
     if prepared.has_consequences {
         return foreign_keys::execute(session, prepared, parameters).await.map_err(|error| redact(session, prepared, error));
     }
@@ -59,6 +60,7 @@ pub async fn execute(
                 // One worker may have carried out its part where another refused.
                 session.transaction.undo(&before).await?;
                 current = prepare_again(session, &current)?;
+                require_own_writes(session, &current, origin)?;
                 if current.has_consequences {
                     return foreign_keys::execute(session, &current, parameters).await;
                 }
@@ -67,6 +69,14 @@ pub async fn execute(
         }
     }
     execute_once(session, &current, &parameters, origin).await
+}
+
+/// Refuses a client's statement whose routes no longer lead to the writes of its transaction.
+fn require_own_writes(session: &mut SessionState, prepared: &Prepared, origin: Origin) -> Result<(), Report> {
+    if origin == Origin::Nested || transaction_control::ends_block(&prepared.statement) {
+        return Ok(());
+    }
+    session.transaction.require_unmoved()
 }
 
 /// Waits for the first batch of a query: a stale partition map is met before it.

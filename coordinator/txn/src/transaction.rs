@@ -21,6 +21,7 @@ use rpc::worker_api::{FoundRow, LockWait, Outcome, PartitionWrites, ReadingTrans
 use schema::write_set::{Refusal, RefusalKind, WriteSet};
 
 use self::buffer::{Buffered, WriteBuffer};
+use self::moves::WrittenPartitions;
 use crate::coordinator::Coordinator;
 
 pub use commit::commit_statement;
@@ -76,6 +77,8 @@ pub struct Mark {
     has_written: bool,
     /// What was buffered there. It may have been sent since, with a later timestamp, and a return voids that.
     buffer: WriteBuffer,
+    /// How many partitions were written before it.
+    partitions: usize,
 }
 
 /// What a serializable transaction has read, and when.
@@ -100,6 +103,7 @@ pub struct Transaction {
     relations: BTreeSet<RelationId>,
     /// The partitions that stay where they are for it; see [`moves`].
     claimed: BTreeSet<PartitionId>,
+    partitions: WrittenPartitions,
     buffer: WriteBuffer,
     serializable: Option<SerializableReads>,
     ended: bool,
@@ -118,6 +122,7 @@ impl Transaction {
             has_written: false,
             relations: BTreeSet::new(),
             claimed: BTreeSet::new(),
+            partitions: WrittenPartitions::default(),
             buffer: WriteBuffer::default(),
             serializable: None,
             ended: false,
@@ -181,7 +186,7 @@ impl Transaction {
     pub fn mark(&mut self) -> Mark {
         self.stage += 1;
         let written = Timestamp(self.written.load(Ordering::Acquire));
-        Mark { written, stage: self.stage - 1, has_written: self.has_written, buffer: self.buffer.clone() }
+        Mark { written, stage: self.stage - 1, has_written: self.has_written, buffer: self.buffer.clone(), partitions: self.partitions.len() }
     }
 
     /// Undoes everything that was written since, and lets go of what was locked since.
@@ -203,6 +208,7 @@ impl Transaction {
         join_all(calls).await.into_iter().collect::<Result<(), Report>>()?;
         self.has_written = to.has_written;
         self.buffer = to.buffer.clone();
+        self.partitions.truncate(to.partitions);
         Ok(())
     }
 
@@ -216,6 +222,7 @@ impl Transaction {
         for (group, parts) in writes.take() {
             for PartitionWrites { relation, partition, writes, .. } in parts {
                 self.relations.insert(relation);
+                self.partitions.add(relation, partition);
                 writes.into_iter().for_each(|write| self.buffer.put(Buffered { version, group, relation, partition, write }));
             }
         }
@@ -268,6 +275,7 @@ impl Transaction {
         let (stage, transaction, is_serializable) = (self.stage, self.id, self.serializable.is_some());
         let requests = writes.into_iter().map(|(group, partitions)| {
             self.relations.extend(partitions.iter().map(|part| part.relation));
+            partitions.iter().for_each(|part| self.partitions.add(part.relation, part.partition));
             let known = self.touch(group);
             let is_known = known.get();
             (group, known, WriteRequest { catalog_version, transaction, partitions, wait, is_known, stage, is_serializable, is_admitted })

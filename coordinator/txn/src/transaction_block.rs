@@ -331,6 +331,12 @@ impl TransactionBlock {
         self.0.as_ref()?.transaction.as_ref()?.buffered(relation, key)
     }
 
+    /// See [`Transaction::require_unmoved`].
+    pub fn require_unmoved(&mut self) -> Result<(), Report> {
+        let transaction = self.0.as_mut().and_then(|block| block.transaction.as_mut());
+        transaction.map_or(Ok(()), Transaction::require_unmoved)
+    }
+
     /// The block's transaction, if it has buffered writes and has not failed.
     pub fn with_buffered(&mut self) -> Option<&mut Transaction> {
         self.0.as_mut().filter(|block| !block.failed)?.transaction.as_mut().filter(|transaction| transaction.has_buffered())

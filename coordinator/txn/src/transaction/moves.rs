@@ -4,11 +4,11 @@
 //! *claims* it by a request that locks no row. A claim that is refused costs nothing: the writes are routed again. This spares the statement, which may be a
 //! COPY or a COMMIT, the refusal of the writes themselves. While nothing moves, only large writes are claimed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use catalog::state::CatalogState;
 use common::error::Report;
-use common::ids::{CatalogVersion, GroupId, RelationId};
+use common::ids::{CatalogVersion, GroupId, PartitionId, RelationId};
 use common::sqlstate::SqlState;
 use futures::future::join_all;
 use rpc::worker_api::{LockMode, LockRequest, LockWait, PartitionReads, PartitionRef, PartitionWrites, WriteRequest};
@@ -28,6 +28,33 @@ type Route = (GroupId, RelationId, PartitionRef);
 /// Whether a group has refused a request because it knows a newer partition map.
 pub fn is_stale(error: &Report) -> bool {
     error.retryable && error.sqlstate == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
+}
+
+/// The partitions that a transaction has written, in the order of its first writes.
+#[derive(Debug, Default)]
+pub(super) struct WrittenPartitions {
+    ordered: Vec<(RelationId, PartitionRef)>,
+    ids: BTreeSet<(RelationId, PartitionId)>,
+    /// The newest switch that is known to have moved none of them.
+    checked: CatalogVersion,
+}
+
+impl WrittenPartitions {
+    pub(super) fn len(&self) -> usize {
+        self.ordered.len()
+    }
+
+    pub(super) fn add(&mut self, relation: RelationId, partition: PartitionRef) {
+        if self.ids.insert((relation, partition.id)) {
+            self.ordered.push((relation, partition));
+        }
+    }
+
+    pub(super) fn truncate(&mut self, len: usize) {
+        for (relation, partition) in self.ordered.drain(len.min(self.ordered.len())..) {
+            self.ids.remove(&(relation, partition.id));
+        }
+    }
 }
 
 impl Coordinator {
@@ -51,6 +78,22 @@ impl Coordinator {
 }
 
 impl Transaction {
+    /// Fails if a partition that it has written has moved. That happens only after the old owner has lost or aborted the transaction, and the new
+    /// owner cannot know it: reads there would miss its writes. No write may be on its way.
+    pub fn require_unmoved(&mut self) -> Result<(), Report> {
+        let state = self.coordinator.cache.current();
+        let switch = state.last_switch().0;
+        if switch <= self.partitions.checked {
+            return Ok(());
+        }
+        if self.partitions.ordered.iter().any(|&(relation, partition)| has_moved(&state, relation, partition)) {
+            let message = "could not serialize access because the transaction has lost its locks in a partition that has moved";
+            return Err(Report::new(SqlState::SERIALIZATION_FAILURE, message).with_hint("The transaction might succeed if retried."));
+        }
+        self.partitions.checked = switch;
+        Ok(())
+    }
+
     /// Routes writes to where their partitions are and will stay; answers the version to send them with.
     pub async fn follow_moves(&mut self, version: CatalogVersion, writes: &mut WriteSet, wait: LockWait) -> Result<CatalogVersion, Report> {
         let is_large = writes.bytes() >= LARGE_BYTES;
