@@ -167,7 +167,7 @@ fn read_dropped(contents: &mut Contents, id: &str, value: Option<&[u8]>) -> Resu
         return Ok(());
     };
     // The oldest stores kept the version alone.
-    let of_version = |(relation, version)| (relation, Dropped { version, at: Timestamp::MIN, epoch: None });
+    let of_version = |(relation, version)| (relation, Dropped { version, at: Timestamp::MIN, epoch: None, readable_from: None });
     let (_, dropped): (RelationId, Dropped) = unpack(value).or_else(|_| unpack(value).map(of_version))?;
     contents.dropped.insert(id, dropped);
     Ok(())
@@ -214,7 +214,7 @@ mod tests {
         let state = with_entry("schema/16384", &(16_384, "old")).unwrap();
         assert_eq!(state.schema_named("old").unwrap().database, crate::objects::databases::POSTGRES);
         let state = with_entry("dropped/7", &(7, 3)).unwrap();
-        let dropped = Dropped { version: CatalogVersion(3), at: Timestamp::MIN, epoch: None };
+        let dropped = Dropped { version: CatalogVersion(3), at: Timestamp::MIN, epoch: None, readable_from: None };
         assert_eq!(state.dropped_since(CatalogVersion(0)).collect::<Vec<_>>(), [(RelationId(7), dropped)]);
     }
 

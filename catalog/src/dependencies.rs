@@ -104,6 +104,7 @@ impl Stamps<'_> {
             self.add(contents.indexes.stamp(&index.oid));
             self.add(contents.maps.stamp(&index.storage));
         }
+        table.mirror().into_iter().for_each(|mirror| self.add_table(mirror));
         contents.policies.keys_of(Term::table(oid)).for_each(|policy| self.add(contents.policies.stamp(policy)));
         if table.parents.len() > 1 {
             self.add_ancestors(oid);

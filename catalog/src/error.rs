@@ -53,6 +53,8 @@ pub enum CatalogError {
     Discarded,
     #[error("worker {0} does not exist")]
     MissingWorker(WorkerId),
+    #[error("the replicas of group {0} have changed meanwhile")]
+    ChangedGroup(GroupId),
     #[error("worker {worker} cannot be removed: {} would be left without a majority of its replicas", Named(*group))]
     NeededWorker { worker: WorkerId, group: GroupId },
     /// The store has handed over to a replicated catalog.
@@ -101,7 +103,7 @@ impl SqlError for CatalogError {
             Self::NeededWorker { .. } => SqlState::OBJECT_IN_USE,
             Self::Moved => NOT_LEADER,
             Self::SchemaNotEmpty(_) => SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
-            Self::Stale { .. } | Self::Discarded => SqlState::SERIALIZATION_FAILURE,
+            Self::Stale { .. } | Self::Discarded | Self::ChangedGroup(_) => SqlState::SERIALIZATION_FAILURE,
             Self::NoWorkers => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             Self::TooSlow(_) => SqlState::CONNECTION_FAILURE,
             Self::Malformed(_) => SqlState::INTERNAL_ERROR,

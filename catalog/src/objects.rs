@@ -28,10 +28,10 @@ mod views;
 
 pub use columns::{Column, Generated, Inheritance};
 pub use constraints::{Check, Enforcement, ForeignKey, ReferentialAction, UniqueConstraint};
-pub use indexes::{Index, IndexColumn, IndexScope, IndexState, Maintenance, RowComputation};
+pub use indexes::{Damage, Index, IndexColumn, IndexScope, IndexState, Maintenance, RowComputation};
 pub use nodes::{ClusterSettings, Coordinator, Group, RebalanceMode, Worker, WorkerState};
-pub use partitioning::{Arrival, FIRST_EPOCH, Partition, PartitionMap, PartitionMethod, PartitionPolicy, Partitioning};
+pub use partitioning::{Arrival, FIRST_EPOCH, Origin, Partition, PartitionMap, PartitionMethod, PartitionPolicy, Partitioning};
 pub use schemas::{Comment, Schema, SchemaOwner};
 pub use sequences::{Sequence, SequenceOwner, SequencePosition, SequenceRestart};
-pub use tables::{OnCommit, Table};
+pub use tables::{AUTO_SALT, Mirroring, OnCommit, REFERENCE, Table};
 pub use views::{Materialized, View, ViewQuery, ViewUse};

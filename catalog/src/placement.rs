@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::ids::{PartitionId, RelationId, ShardId, Timestamp};
+use common::ids::{PartitionId, RelationId, ShardId};
 
 use crate::error::CatalogError;
 use crate::objects::{FIRST_EPOCH, Group, Partition, PartitionMap};
@@ -46,12 +46,12 @@ fn place_in(
         loads[owner] += 1;
         Partition::new(PartitionId(id), lower.clone(), group.id, ShardId(shard))
     });
-    Ok(PartitionMap { relation, partitions: partitions.collect(), raised_at: Timestamp::MIN })
+    Ok(PartitionMap::new(relation, partitions.collect()))
 }
 
 /// A map for a new relation with the ranges, groups and shards of another.
 pub fn colocate(map: &PartitionMap, relation: RelationId, first_id: u64) -> PartitionMap {
     let partitions = map.partitions.iter().zip(first_id..);
     let partitions = partitions.map(|(p, id)| Partition { id: PartitionId(id), epoch: FIRST_EPOCH, arrival: None, ..p.clone() });
-    PartitionMap { relation, partitions: partitions.collect(), raised_at: Timestamp::MIN }
+    PartitionMap::new(relation, partitions.collect())
 }

@@ -31,6 +31,7 @@
 mod executor;
 pub mod planning;
 pub mod policies;
+pub mod readers;
 mod resolve;
 mod survey;
 mod throttle;

@@ -486,6 +486,8 @@ mod tests {
                 relation: RelationId(u32::try_from(relation).unwrap()),
                 partitions: vec![partition],
                 raised_at: Timestamp::MIN,
+                readable_from: None,
+                origin: None,
             };
             Step::Shadow(PendingChanges { node: node.to_owned(), maps: vec![map], ..PendingChanges::default() })
         };

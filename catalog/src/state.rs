@@ -67,6 +67,9 @@ pub struct Dropped {
     pub at: Timestamp,
     /// The last epoch of its partitions; none for what lived in another's.
     pub epoch: Option<Epoch>,
+    /// As [`PartitionMap::readable_from`].
+    #[serde(default)]
+    pub readable_from: Option<Epoch>,
 }
 
 /// A catalog at one version.
@@ -366,6 +369,15 @@ impl CatalogState {
     /// Key spaces that versions after `after` dropped.
     pub fn dropped_since(&self, after: CatalogVersion) -> impl Iterator<Item = (RelationId, Dropped)> + '_ {
         self.contents.dropped.iter().filter(move |(_, dropped)| dropped.version > after).map(|(relation, dropped)| (*relation, *dropped))
+    }
+
+    /// Whether a read at a snapshot may name an epoch that has risen only for the sake of writers.
+    pub fn is_still_readable(&self, relation: RelationId, partition: PartitionId, epoch: Epoch, snapshot: Timestamp) -> bool {
+        let readable_from = match self.contents.maps.get(&relation) {
+            Some(map) => map.readable_from.filter(|_| self.partition(relation, partition).is_some()),
+            None => self.contents.dropped.get(&relation).filter(|dropped| snapshot < dropped.at).and_then(|dropped| dropped.readable_from),
+        };
+        readable_from.is_some_and(|first| first <= epoch)
     }
 
     /// Whether a plan that names this epoch was current at `snapshot`, though it is not any more: what the snapshot sees is as the plan expects it.

@@ -40,7 +40,13 @@ fn index(id: u32, table: &Table) -> Index {
 
 fn map(storage: u32) -> Change {
     let partition = Partition::new(PartitionId(storage.into()), Bytes::new(), GroupId(storage % 3), ShardId(0));
-    Change::PutPartitionMap(PartitionMap { relation: RelationId(storage), partitions: vec![partition], raised_at: Timestamp::MIN })
+    Change::PutPartitionMap(PartitionMap {
+        relation: RelationId(storage),
+        partitions: vec![partition],
+        raised_at: Timestamp::MIN,
+        readable_from: None,
+        origin: None,
+    })
 }
 
 fn create(id: u32) -> Vec<Change> {

@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | `cluster`, `worker` | the ids of the cluster and of this node, for a replica of the catalog to answer under before it has joined |
 //! | `catalog_addresses` | where the catalog was last, beside `--join`; absent while this node has its only copy |
+//! | `peers` | the addresses of some other nodes, which may know where the catalog has gone |
 //! | `lost` | the workers given to `partita recover --lost`, until the catalog knows |
 
 mod api;
@@ -14,11 +15,13 @@ mod placement;
 
 use common::sqlstate::SqlState;
 use std::collections::BTreeMap;
+use std::ops::Add;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use bytes::Bytes;
 use catalog::service::CatalogService;
 use catalog::store::{Store as CatalogStore, Stored as StoredCatalog};
 use common::clock::Clock;
@@ -32,7 +35,7 @@ use rpc::catalog_api::CatalogRole;
 use rpc::grpc::Membership;
 use rpc::host_api::Transport;
 use storage::{Engine, EngineOptions, StorageError};
-use tokio::sync::SetOnce;
+use tokio::sync::{SetOnce, mpsc};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use worker::Environment;
@@ -40,11 +43,13 @@ use worker::identity::{Description, Identity, Keepers, Registered};
 
 use crate::catalog_slot::{self, CatalogSlot, Surroundings};
 use crate::context::{CATALOG_ADDRESSES, Context, memory_share};
+use crate::gossip;
 use crate::group_slot::GroupSlot;
 use crate::view::View;
 
 const CLUSTER: &str = "cluster";
 const WORKER: &str = "worker";
+const PEERS: &str = "peers";
 pub(crate) const LOST: &str = "lost";
 /// What stands for the address of a node that has none.
 pub const OWN_ADDRESS: &str = "this process";
@@ -55,6 +60,8 @@ const LEAVE_WAIT: Duration = Duration::from_secs(9);
 const LEAVE_POLL: Duration = Duration::from_millis(10);
 /// After its handovers a node still answers for this long, so that callers learn of the new leaders from a refusal, and lose no answer.
 const LINGER: Duration = Duration::from_millis(300);
+/// Gossip messages that wait to be read; further ones are dropped.
+const GOSSIP_WAITING_MAX: usize = 64;
 
 /// How to run a host.
 #[derive(Clone, Debug)]
@@ -97,6 +104,8 @@ pub struct Host {
     is_founder: bool,
     /// Heartbeats, and following the catalog's placement.
     tasks: Mutex<Vec<JoinHandle<()>>>,
+    /// Where gossip messages go, once it takes part.
+    gossip: OnceLock<mpsc::Sender<Bytes>>,
     stop_tasks: CancellationToken,
     stop_view: CancellationToken,
 }
@@ -130,6 +139,7 @@ impl Host {
             groups: ArcSwap::default(),
             running: Mutex::default(),
             tasks: Mutex::default(),
+            gossip: OnceLock::new(),
             stop_tasks: CancellationToken::new(),
             stop_view: CancellationToken::new(),
         });
@@ -220,9 +230,21 @@ impl Host {
         Ok(view)
     }
 
+    /// Takes part in gossip, after [`Self::join`]. The simulation leaves it out, as it decides nothing about data.
+    pub fn start_gossip(self: &Arc<Self>) {
+        let (sender, inbox) = mpsc::channel(GOSSIP_WAITING_MAX);
+        let Some(context) = self.context().filter(|_| self.gossip.set(sender).is_ok()).cloned() else { return };
+        let (host, stop) = (Arc::clone(self), self.stop_tasks.clone());
+        let gossiping = gossip::run(context, inbox, move || host.groups.load().values().map(|slot| slot.load()).fold(0.0, f64::add));
+        self.tasks.lock().push(common::tasks::spawn("gossip", async move { stop.run_until_cancelled(gossiping).await.unwrap_or(()) }));
+    }
+
     fn seeds(&self) -> Result<Vec<String>, Report> {
         let mut seeds: Vec<String> = if self.is_founder { Vec::new() } else { self.options.join.clone() };
         seeds.extend(self.store().journal().get::<Vec<String>>(CATALOG_ADDRESSES)?.unwrap_or_default());
+        if !self.is_founder {
+            seeds.extend(self.store().journal().get::<Vec<String>>(PEERS)?.unwrap_or_default());
+        }
         seeds.extend(self.catalog.load().iter().map(|_| self.own_address().to_owned()));
         seeds.sort_unstable();
         seeds.dedup();

@@ -7,6 +7,7 @@
 //! | `group_slot` | a replica of a group, and the worker that serves it while it leads |
 //! | `catalog_slot` | a copy of the catalog, and the service that runs while it leads |
 //! | `context` | what the slots share once the host has joined |
+//! | `gossip` | the health and load of all nodes |
 //! | `seat` | the door between calls and whoever serves a group now |
 //! | `steering` | what a leader does beside serving: membership changes, and handing over |
 //! | [`recovery`] | `partita recover` |
@@ -19,6 +20,7 @@
 
 mod catalog_slot;
 mod context;
+mod gossip;
 mod group_slot;
 pub mod host;
 pub mod recovery;

@@ -63,12 +63,12 @@ async fn follow_catalog(replica: &Replica, view: &View, drain: Drain<'_>) -> Rep
             }
             let is_unwanted = group.wanted.iter().all(|wanted| wanted.id != replica.key().id);
             if replica.problem().is_some()
-                && let Some(successor) = replica.successor(ranked(&state, group, None)).await
+                && let Some(successor) = replica.successor(ranked(view, &state, group, None)).await
             {
                 return successor;
             }
             if Instant::now() >= move_at
-                && let Some(successor) = replica.successor(ranked(&state, group, (!is_unwanted).then_some(replica.key().id))).await
+                && let Some(successor) = replica.successor(ranked(view, &state, group, (!is_unwanted).then_some(replica.key().id))).await
             {
                 if drain(DRAIN_FIRST).await {
                     return successor;
@@ -98,9 +98,10 @@ fn log_reachability(replica: &Replica, silent: &mut Vec<WorkerId>) {
 async fn change_members(replica: &Replica, view: &View, state: &CatalogState, group: &Group) -> bool {
     let Some(members) = replica.members() else { return false };
     let peer = |worker| Peer { worker, address: state.worker(worker).map(|known| known.address.clone()).unwrap_or_default() };
-    let wanted: BTreeMap<ReplicaId, Peer> = group.wanted.iter().map(|wanted| (wanted.id, peer(wanted.worker))).collect();
+    let [wanted, readers]: [BTreeMap<ReplicaId, Peer>; 2] =
+        [&group.wanted, &group.readers].map(|replicas| replicas.iter().map(|replica| (replica.id, peer(replica.worker))).collect());
     if members == group.members {
-        match tokio::time::timeout(CHANGE_WAIT, replica.step_towards(&wanted)).await {
+        match tokio::time::timeout(CHANGE_WAIT, replica.step_towards(&wanted, &readers)).await {
             Ok(Ok(false)) => {}
             Ok(Ok(true)) => return true,
             Ok(Err(error)) => {
@@ -119,11 +120,11 @@ async fn change_members(replica: &Replica, view: &View, state: &CatalogState, gr
 }
 
 /// The wanted replicas in the order in which they should lead; only those that are better than `than`, if that is given.
-/// Each group prefers its founder, which spreads the leaders over the nodes. The catalog stays where it is, but for the zone.
-fn ranked(state: &CatalogState, group: &Group, than: Option<ReplicaId>) -> Vec<ReplicaId> {
+/// Each group prefers its founder, which spreads the leaders over the nodes. The catalog stays where it is, but for the zone and for a slow node.
+fn ranked(view: &View, state: &CatalogState, group: &Group, than: Option<ReplicaId>) -> Vec<ReplicaId> {
     let zone = state.cluster_settings().preferred_zone;
     let is_elsewhere = |worker| !zone.is_empty() && state.worker(worker).is_none_or(|worker| worker.zone != zone);
-    let rank = |at: usize, worker| (is_elsewhere(worker), at > 0 && group.id != GroupId::CATALOG);
+    let rank = |at: usize, worker| (is_elsewhere(worker), view.is_slow(worker), at > 0 && group.id != GroupId::CATALOG);
     let mut ranks: Vec<_> = group.wanted.iter().enumerate().map(|(at, wanted)| (rank(at, wanted.worker), wanted.id)).collect();
     ranks.sort_unstable();
     let limit = ranks.iter().find(|(_, id)| Some(*id) == than).map(|(rank, _)| *rank);
@@ -134,7 +135,7 @@ async fn leave(replica: &Replica, view: &View, drain: Drain<'_>) -> Option<Repli
     let (began, mut limit) = (Instant::now(), DRAIN_FIRST);
     loop {
         let state = view.cache.current();
-        let candidates = ranked(&state, state.group(replica.key().group)?, None);
+        let candidates = ranked(view, &state, state.group(replica.key().group)?, None);
         let is_waited_for = |member: &MemberStatus| member.replica.id != replica.key().id && member.is_reachable && !member.is_caught_up();
         match replica.successor(candidates).await {
             Some(successor) if drain(limit).await || began.elapsed() >= LEAVE_LIMIT => return Some(successor),

@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use arc_swap::ArcSwap;
 use catalog::client::CatalogCache;
 use catalog::objects::Group;
 use catalog::state::CatalogState;
 use common::error::Report;
-use common::ids::GroupId;
+use common::ids::{GroupId, WorkerId};
 use rpc::calls::ByValue;
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::{ClusterDirectory, Placement};
 use rpc::grpc::Membership;
-use rpc::host_api::Transport;
+use rpc::host_api::{Rumour, Transport};
 use rpc::route::{CatalogRoute, Member};
 use tokio_util::sync::CancellationToken;
 
@@ -21,6 +22,8 @@ pub struct View {
     pub cache: Arc<CatalogCache>,
     pub directory: Arc<ClusterDirectory>,
     pub(crate) route: Arc<ByValue<CatalogRoute>>,
+    /// What gossip says of the nodes that are alive; nothing for a node that takes no part in it.
+    pub(crate) rumours: Arc<ArcSwap<Vec<Rumour>>>,
 }
 
 impl View {
@@ -34,7 +37,7 @@ impl View {
     ) -> Result<Self, Report> {
         let route = Arc::new(ByValue(CatalogRoute::new(Arc::clone(&transport), seeds)?));
         let cache = CatalogCache::start(Arc::clone(&route) as Arc<dyn CatalogApi>, stop.clone()).await?;
-        let view = Self { cache, directory: Arc::new(ClusterDirectory::new(transport, membership, zone)), route };
+        let view = Self { cache, directory: Arc::new(ClusterDirectory::new(transport, membership, zone)), route, rumours: Arc::default() };
         let (follower, mut versions) = (view.clone(), view.cache.subscribe());
         view.update_routes();
         common::tasks::spawn("routes", async move {
@@ -48,6 +51,10 @@ impl View {
     /// The catalog.
     pub fn catalog(&self) -> Arc<dyn CatalogApi> {
         Arc::clone(&self.route) as Arc<dyn CatalogApi>
+    }
+
+    pub(crate) fn is_slow(&self, worker: WorkerId) -> bool {
+        self.rumours.load().iter().any(|rumour| rumour.worker == worker && rumour.is_slow)
     }
 
     fn update_routes(&self) {

@@ -14,7 +14,7 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use executor::execute::Origin;
-use executor::hosts::{Running, StatementRunner};
+use executor::hosts::{Running, SaltChange, StatementRunner};
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::{SessionState, temporary_tables};
@@ -96,6 +96,10 @@ impl StatementRunner for Dispatcher {
             BoundStatement::Utility(tree) => Box::pin(utility::execute(session, prepared, tree)),
             _ => Box::pin(ready(Err(Report::internal("a query or DML statement was dispatched as a utility statement")))),
         }
+    }
+
+    fn salt(self: Arc<Self>, change: SaltChange) -> Running<'static, ()> {
+        Box::pin(crate::salting::change(self, change))
     }
 
     fn after_commit<'a>(&self, session: &'a mut SessionState) -> Running<'a, ()> {

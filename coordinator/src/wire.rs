@@ -92,6 +92,8 @@ async fn accept_clients(dispatcher: Arc<Dispatcher>, listeners: Listeners, stop:
     let tending = common::tasks::spawn("schema_changes", tend_schema_changes(Arc::clone(coordinator), stop.clone()));
     common::tasks::spawn("alive", tell_alive(Arc::clone(coordinator), stop.clone()));
     common::tasks::spawn("oldest_snapshot", tell_oldest(Arc::clone(coordinator), stop.clone()));
+    common::tasks::spawn("check_indexes", txn::upkeep::index_check::check_indexes(Arc::clone(coordinator), stop.clone()));
+    common::tasks::spawn("auto_salt", crate::salting::watch(Arc::clone(&dispatcher), stop.clone()));
     let clients = TaskTracker::new();
     let unauthenticated = Arc::new(Unauthenticated::default());
     let mut sockets = sockets(listeners.tcp, listeners.unix);

@@ -25,7 +25,7 @@ pub fn near(schema: &KeySchema, columns: usize, range: &KeyRange, median: Option
         return between.get(at).cloned();
     }
     let median = median?;
-    let leading = KeySchema { columns: schema.columns.get(..columns)?.to_vec(), ..*schema };
+    let leading = KeySchema { columns: schema.columns.get(..columns)?.to_vec(), ..schema.clone() };
     let (values, length) = leading.decode(median);
     Some(Bytes::copy_from_slice(&median[..length])).filter(|cut| values.len() == columns && is_inside(cut))
 }
@@ -43,7 +43,7 @@ mod tests {
         #[test]
         fn rows_of_one_value_stay_together(buckets in 0u32..40, tenant: i32, rows in proptest::collection::vec(any::<i32>(), 2..9)) {
             let columns = vec![KeyColumn::ascending(Scalar::Int4.into()); 2];
-            let schema = KeySchema { columns, hash_columns: usize::from(buckets > 0), hash_buckets: buckets.max(1) };
+            let schema = KeySchema { columns, hash_columns: usize::from(buckets > 0), hash_buckets: buckets.max(1), salts: Vec::new() };
             let keys: Vec<_> = rows.iter().map(|row| schema.key(&[Datum::Int4(tenant), Datum::Int4(*row)]).unwrap()).collect();
             let (mut range, mut cuts) = (KeyRange::all(), 0);
             while let Some(cut) = near(&schema, 1, &range, Some(&keys[0])) {

@@ -40,6 +40,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::{KEY_BYTES_MAX, KeyError};
 use crate::hash::{HASH_PREFIX_LEN, HASH_VALUES, hash_prefix};
 use crate::json_key;
+use crate::salt::Salt;
 
 pub(crate) const NULL_FIRST: u8 = 1;
 pub(crate) const VALUE: u8 = 2;
@@ -117,6 +118,9 @@ pub struct KeySchema {
     /// Into how many buckets the hash values fall (see [`crate::hash`]).
     #[serde(default = "each_value_a_bucket")]
     pub hash_buckets: u32,
+    /// The values of the hashed columns whose keys have other prefixes.
+    #[serde(default)]
+    pub salts: Vec<Salt>,
 }
 
 fn each_value_a_bucket() -> u32 {
@@ -126,7 +130,7 @@ fn each_value_a_bucket() -> u32 {
 impl KeySchema {
     /// Appends the key of `values`: one for each of the first columns; all of them for a row's key.
     ///
-    /// With a hash prefix there must be values for all hashed columns.
+    /// With a hash prefix there must be values for all hashed columns. The beginning of a key with a salted value needs [`Self::spread`].
     pub fn encode(&self, values: &[Datum], out: &mut Vec<u8>) -> Result<(), KeyError> {
         if values.len() > self.columns.len() {
             return Err(KeyError::TooManyValues { columns: self.columns.len(), values: values.len() });
@@ -142,6 +146,9 @@ impl KeySchema {
                 let prefix = hash_prefix(&out[body..], self.hash_buckets);
                 out[start..body].copy_from_slice(&prefix);
             }
+        }
+        if !self.salts.is_empty() && values.len() == self.columns.len() {
+            self.add_salt(&mut out[start..]);
         }
         let size = out.len() - start;
         if size > KEY_BYTES_MAX { Err(KeyError::TooLong { size }) } else { Ok(()) }
@@ -427,8 +434,7 @@ mod tests {
             let schema = KeySchema {
                 columns: vec![column(ty, descending, nulls_first), KeyColumn::ascending(Scalar::Int4.into())],
                 hash_columns: 0,
-                hash_buckets: 0,
-            };
+                hash_buckets: 0, salts: Vec::new() };
             let key = |value: &Datum, rest: i32| schema.key(&[value.clone(), Datum::Int4(rest)]).unwrap();
             let expected = match (a.is_null(), b.is_null()) {
                 (true, true) => Ordering::Equal,
@@ -442,7 +448,7 @@ mod tests {
 
         #[test]
         fn decoding_gives_the_values_back((ty, a, b) in arbitrary(), descending: bool, hashed: bool) {
-            let schema = KeySchema { columns: vec![column(ty, descending, false); 2], hash_columns: usize::from(hashed), hash_buckets: 16 };
+            let schema = KeySchema { columns: vec![column(ty, descending, false); 2], hash_columns: usize::from(hashed), hash_buckets: 16, salts: Vec::new() };
             let key = schema.key(&[a.clone(), b.clone()]).unwrap();
             let (values, used) = schema.decode(&key);
             prop_assert_eq!(used, key.len());
@@ -452,19 +458,21 @@ mod tests {
 
         #[test]
         fn decoding_never_panics(bytes: Vec<u8>, (ty, _, _) in arbitrary(), descending: bool) {
-            KeySchema { columns: vec![column(ty, descending, true); 3], hash_columns: 1, hash_buckets: 1 }.decode(&bytes);
+            KeySchema { columns: vec![column(ty, descending, true); 3], hash_columns: 1, hash_buckets: 1, salts: Vec::new() }.decode(&bytes);
         }
     }
 
     #[test]
     fn trailing_blanks_of_char_are_no_difference() {
-        let schema = KeySchema { columns: vec![KeyColumn::ascending(Scalar::Bpchar.into())], hash_columns: 1, hash_buckets: 16 };
+        let schema =
+            KeySchema { columns: vec![KeyColumn::ascending(Scalar::Bpchar.into())], hash_columns: 1, hash_buckets: 16, salts: Vec::new() };
         assert_eq!(schema.key(&[Datum::Text("a  ".into())]), schema.key(&[Datum::Text("a".into())]));
     }
 
     #[test]
     fn a_long_key_is_refused() {
-        let schema = KeySchema { columns: vec![KeyColumn::ascending(Scalar::Text.into())], hash_columns: 0, hash_buckets: 0 };
+        let schema =
+            KeySchema { columns: vec![KeyColumn::ascending(Scalar::Text.into())], hash_columns: 0, hash_buckets: 0, salts: Vec::new() };
         assert!(matches!(schema.key(&[Datum::Text("x".repeat(9_000))]), Err(KeyError::TooLong { .. })));
     }
 }

@@ -4,7 +4,9 @@
 //! - [`json_key`]: the keys of jsonb.
 //! - [`range`]: half-open ranges of keys. [`bounds`]: a relation cut into partitions: route a key, find what a range overlaps.
 //! - [`hash`]: the hash prefix, and split points that cut the hash space evenly.
+//! - [`hot_keys`]: finds hot spots in a sample of requests. [`salt`]: spreads the rows of one.
 //! - [`prune`]: from what a condition says of the key columns to the ranges that it can meet.
+//! - [`routing_map`]: what a partition-aware client routes by.
 //! - [`balance`]: where new partitions go, and which moves even out the load. [`cut`]: where a partition may be split.
 //!
 //! Invariant: all ranges are half-open; a boundary key belongs to the right-hand partition.
@@ -14,9 +16,12 @@ pub mod bounds;
 pub mod cut;
 pub mod error;
 pub mod hash;
+pub mod hot_keys;
 pub mod json_key;
 pub mod key;
 pub mod prune;
 pub mod range;
 pub mod range_set;
 pub mod replicas;
+pub mod routing_map;
+pub mod salt;

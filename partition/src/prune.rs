@@ -71,8 +71,11 @@ pub fn key_ranges(schema: &KeySchema, constraints: &[Option<Constraint>]) -> Res
             return Ok(all);
         }
     }
-    let encoded =
-        if in_buckets { in_each_bucket(schema, &prefixes)? } else { prefixes.iter().map(|p| schema.key(p)).collect::<Result<_, _>>()? };
+    let encoded = if in_buckets {
+        in_each_bucket(schema, &prefixes)?
+    } else {
+        schema.spread(prefixes.iter().map(|p| schema.key(p)).collect::<Result<_, _>>()?, used)
+    };
     let mut ranges = Vec::with_capacity(encoded.len());
     for encoded in encoded {
         ranges.push(match interval {
@@ -188,7 +191,7 @@ mod tests {
             hash_buckets in prop_oneof![Just(1u32), Just(16), Just(21), Just(65_536)],
         ) {
             let columns = flags.iter().map(|&(descending, nulls_first)| KeyColumn { ty: Scalar::Int4.into(), descending, nulls_first });
-            let schema = KeySchema { columns: columns.collect(), hash_columns, hash_buckets };
+            let schema = KeySchema { columns: columns.collect(), hash_columns, hash_buckets, salts: Vec::new() };
             let pruned = key_ranges(&schema, &constraints).unwrap();
             let key = schema.key(&row).unwrap();
             let matches = constraints.iter().zip(&row).all(|(c, v)| holds(c.as_ref(), v));

@@ -9,5 +9,6 @@ pub mod constraints;
 pub mod index_conditions;
 pub(crate) mod partition_pruning;
 pub mod paths;
+pub mod shape;
 pub mod table;
 pub mod table_tree;

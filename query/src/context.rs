@@ -72,6 +72,12 @@ impl Reader<'_> {
         matches!(self.read.at, ReadAt::Snapshot(at) if Some(at) < raised_at()) || self.committed.is_some_and(is_own)
     }
 
+    /// Whether the snapshot's rows are in a key space that the table has had before.
+    pub fn is_before_repartition(&self, table: &Table) -> bool {
+        let ReadAt::Snapshot(at) = self.read.at else { return false };
+        self.catalog.partition_map(table.storage).is_some_and(|map| map.origin_at(at).is_some())
+    }
+
     /// Whether the partitions of an index in these groups may answer the statement: an asynchronous index must have caught up.
     pub async fn is_fresh(&self, index: &Index, groups: Vec<GroupId>) -> Result<bool, Report> {
         if !index.is_asynchronous() {

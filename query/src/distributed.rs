@@ -9,4 +9,5 @@ pub mod codec;
 pub mod fragment;
 pub mod layout;
 pub mod pushdown;
+pub mod reference;
 pub mod scatter;

@@ -42,7 +42,7 @@ pub fn is_inverted(index: &Index) -> bool {
 /// The key with which an index can be inverted.
 pub fn key_for(table: &Table, index: &Index) -> Option<KeySchema> {
     let is_gin = index.method.as_deref() == Some("gin") && index.scope == IndexScope::Local;
-    let key = KeySchema { columns: vec![KeyColumn::ascending(Scalar::Int8.into())], hash_columns: 0, hash_buckets: 0 };
+    let key = KeySchema { columns: vec![KeyColumn::ascending(Scalar::Int8.into())], hash_columns: 0, hash_buckets: 0, salts: Vec::new() };
     (is_gin && index.columns.iter().any(|column| searched_type(table, column).is_some())).then_some(key)
 }
 

@@ -6,7 +6,7 @@ use arrow::compute::SortOptions;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use bytes::Bytes;
 use common::datum::Datum;
-use common::ids::{Oid, RelationId};
+use common::ids::{GroupId, Oid, RelationId};
 use common::types::SqlType;
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -31,6 +31,8 @@ pub enum AccessPath {
     Table,
     /// A local index of the table: entries of the partition give row keys, the rows are read beside them.
     LocalIndex { index: Oid, storage: RelationId },
+    /// The worker's copy of a reference table, which that group owns. Each stream reads all of it. `is_known` is as in a read at the owner.
+    Copy { owner: GroupId, is_known: bool },
 }
 
 /// A stored column's place among the wanted ones.

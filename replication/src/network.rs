@@ -50,6 +50,8 @@ pub(crate) enum Message {
     Progress(Progress),
     /// Would the replica take the leadership?
     MayLead,
+    /// That replica is not where the membership says. Without a leader, nobody else could say so.
+    Moved(u64, Peer),
 }
 
 /// The way to the other replicas of one group.
@@ -59,14 +61,20 @@ pub(crate) struct Links {
     pub(crate) transport: Arc<dyn Transport>,
     /// Where the catalog says that workers are; for others the membership has the address.
     pub(crate) addresses: Mutex<HashMap<WorkerId, String>>,
+    /// Where workers have said that they are, for as long as they answer there.
+    pub(crate) moved: Mutex<HashMap<WorkerId, String>>,
 }
 
 impl Links {
     pub(crate) async fn send<T: DeserializeOwned>(&self, to: u64, peer: &Peer, message: &Message, wait: Duration) -> Result<T, Report> {
-        let host = self.transport.host(self.addresses.lock().get(&peer.worker).unwrap_or(&peer.address))?;
+        let moved = self.moved.lock().get(&peer.worker).cloned();
+        let host = self.transport.host(moved.as_ref().or(self.addresses.lock().get(&peer.worker)).unwrap_or(&peer.address))?;
         let body = pack(message);
         let wait = wait + Duration::from_secs((body.len() / BYTES_PER_SECOND_MIN) as u64);
         let answer = tokio::time::timeout(wait, host.deliver(ReplicaMessage { group: self.group, to: ReplicaId(to), body })).await;
+        if moved.is_some() && !matches!(answer, Ok(Ok(_))) {
+            self.moved.lock().remove(&peer.worker);
+        }
         unpack(&answer.map_err(|_| Report::new(SqlState::CONNECTION_FAILURE, format!("worker {} does not answer", peer.worker)))??)
     }
 }

@@ -58,6 +58,7 @@ pub struct Options {
 /// One copy of a group.
 pub struct Replica {
     key: ReplicaKey,
+    peer: Peer,
     raft: Raft,
     machine: Arc<Machine>,
     log: LogStore,
@@ -95,14 +96,14 @@ impl Replica {
         let Options { stored, engine, peer, memory_bytes } = options;
         let (key, machine) = (stored.key, Machine::open(Arc::clone(store), stored, engine, memory_bytes).await?);
         if stored.generation.is_some() && machine.applied().is_none() {
-            machine.seed(peer, 1, 0, Vec::new()).await?;
+            machine.seed(peer.clone(), 1, 0, Vec::new()).await?;
         }
         let mut log = store.log(key)?;
         if let Some(applied) = machine.applied() {
             log.continue_from(applied).await.map_err(failure)?;
         }
         let has_followed = log.read_vote().await.map_err(failure)?.is_some_and(|vote| vote.leader_id.node_id != key.id.0);
-        let links = Arc::new(Links { group: key.group, transport, addresses: Mutex::default() });
+        let links = Arc::new(Links { group: key.group, transport, addresses: Mutex::default(), moved: Mutex::default() });
         let network = Network { links: Arc::clone(&links), machine: Arc::clone(&machine) };
         let config = Arc::new(raft::config().validate().map_err(failure)?);
         let raft = Box::pin(Raft::new(key.id.0, config, network, log.clone(), Handle(Arc::clone(&machine)))).await.map_err(failure)?;
@@ -110,6 +111,7 @@ impl Replica {
         let opened = Instant::now();
         let replica = Arc::new(Self {
             key,
+            peer,
             raft,
             machine,
             log,
@@ -239,6 +241,7 @@ impl Replica {
                 pack(&())
             }
             Message::MayLead => pack(&(!self.is_leaving.load(Ordering::SeqCst) && !self.is_silent() && self.problem().is_none())),
+            Message::Moved(id, peer) => pack(&self.note_moved(id, peer).await),
             // In a task: the files must not change hands while work on them goes on for a caller that has gone.
             message @ (Message::Chunk { .. } | Message::Install { .. }) => {
                 common::tasks::spawn("snapshot", Arc::clone(self).receive(message)).await.map_err(failure)??
@@ -293,6 +296,7 @@ impl Replica {
             durable.push_back(self.metrics(|now| now.snapshot.index()));
             let long_ago = if durable.len() > FOLLOWER_ROUNDS { durable.pop_front().flatten() } else { None };
             self.trim(long_ago).await?;
+            self.announce_address().await;
         }
     }
 

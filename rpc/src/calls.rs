@@ -11,6 +11,7 @@ use crate::handover_api::{HandoverReply, HandoverRequest};
 use crate::host_api::Members;
 use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
 use crate::reads::{ReadRequest, ReadResponse};
+use crate::upkeep_api::{UpkeepReply, UpkeepRequest};
 use crate::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
     LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadContext,
@@ -114,6 +115,7 @@ calls! {
     Handover handover(request: HandoverRequest) -> HandoverReply;
     Sizes sizes(partitions: Vec<(RelationId, PartitionId)>) -> Vec<PartitionSize>;
     Maintain maintain(task: StorageTask) -> ();
+    Upkeep upkeep(request: UpkeepRequest) -> UpkeepReply;
     =>
     async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream> {
         self.0.fragment(request).await

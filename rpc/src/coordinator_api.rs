@@ -48,6 +48,41 @@ pub struct SessionInfo {
     pub tls: Option<SessionTls>,
     /// Identifiers from `pg_export_snapshot` in the open transaction.
     pub exported_snapshots: Vec<String>,
+    #[serde(default)]
+    pub index_build: Option<IndexBuild>,
+}
+
+/// How far a session is with an index, as `pg_stat_progress_create_index` shows it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct IndexBuild {
+    pub command: String,
+    pub phase: String,
+    pub table: Oid,
+    pub index: Oid,
+    /// An estimate, and how many of them are indexed.
+    pub rows: u64,
+    pub rows_done: u64,
+}
+
+/// A statement that a coordinator has run often.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct StatementInfo {
+    pub database: Oid,
+    pub role: Oid,
+    pub text: String,
+    pub calls: u64,
+    pub shape: Shape,
+}
+
+/// How a statement looks for rows.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct Shape {
+    /// The columns that it compares with given values, as table and attnum.
+    pub equal: Vec<(Oid, i16)>,
+    /// Those that it bounds.
+    pub bounded: Vec<(Oid, i16)>,
+    /// The pairs of columns by which it joins tables.
+    pub joins: Vec<[(Oid, i16); 2]>,
 }
 
 /// A connection's TLS parameters, as `pg_stat_ssl` shows them.
@@ -104,4 +139,6 @@ pub trait CoordinatorApi: Send + Sync {
     async fn advisory_locks(&self) -> Answer<Vec<SessionLock>>;
     /// A client's cancel request; one with a wrong secret does nothing, as in PostgreSQL.
     async fn cancel(&self, pid: i32, secret: i32) -> Answer<()>;
+    /// The statements that it has run often. Since protocol 4.
+    async fn statements(&self) -> Answer<Vec<StatementInfo>>;
 }

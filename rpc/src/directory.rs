@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use crate::calls::ByValue;
 use crate::error::RpcError;
 use crate::grpc::{CoordinatorClient, Membership};
+use crate::hedging::Budget;
 use crate::host_api::{HostApi, Transport};
 use crate::route::{GroupRoute, Member};
 use crate::worker_api::{Answer, WorkerApi};
@@ -22,6 +23,16 @@ pub trait WorkerDirectory: Send + Sync {
 
     /// Whether the leader runs in this process, so that plans and batches pass without a copy.
     fn is_local(&self, group: GroupId) -> bool;
+
+    /// What limits the hedges to a group's followers; `None` if it has none.
+    fn hedges(&self, _group: GroupId) -> Option<&Budget> {
+        None
+    }
+
+    /// The nearest follower of that group, for one read at a recent snapshot.
+    fn follower(&self, _group: GroupId) -> Option<Arc<dyn WorkerApi>> {
+        None
+    }
 
     /// The host at an address.
     fn host(&self, _address: &str) -> Answer<Arc<dyn HostApi>> {
@@ -85,12 +96,13 @@ pub struct ClusterDirectory {
     transport: Arc<dyn Transport>,
     membership: Membership,
     zone: String,
+    hedges: Budget,
 }
 
 impl ClusterDirectory {
     /// A directory of nothing, for a node in that zone.
     pub fn new(transport: Arc<dyn Transport>, membership: Membership, zone: String) -> Self {
-        Self { routes: ArcSwap::default(), transport, membership, zone }
+        Self { routes: ArcSwap::default(), transport, membership, zone, hedges: Budget::default() }
     }
 
     /// These are the groups now. One caller at a time.
@@ -116,6 +128,14 @@ impl WorkerDirectory for ClusterDirectory {
 
     fn is_local(&self, group: GroupId) -> bool {
         self.routes.load().get(&group).is_some_and(|route| route.0.is_local())
+    }
+
+    fn hedges(&self, group: GroupId) -> Option<&Budget> {
+        self.routes.load().get(&group)?.0.has_follower().then_some(&self.hedges)
+    }
+
+    fn follower(&self, group: GroupId) -> Option<Arc<dyn WorkerApi>> {
+        Some(Arc::new(ByValue(self.routes.load().get(&group)?.0.follower()?)))
     }
 
     fn host(&self, address: &str) -> Answer<Arc<dyn HostApi>> {

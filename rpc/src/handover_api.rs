@@ -39,6 +39,8 @@ pub enum HandoverReply {
     Copied {
         bytes: u64,
         is_caught_up: bool,
+        /// The source has served clients in the last moment.
+        has_clients: bool,
     },
     /// A transaction goes on using the partitions. Nobody was held back, and the attempt is still good.
     InUse,

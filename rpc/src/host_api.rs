@@ -118,6 +118,27 @@ impl MemberStatus {
     }
 }
 
+/// What one node asks of another that concerns no data, since protocol 4.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum PeerCall {
+    /// A message of the gossip protocol, whose form `cluster` owns.
+    Gossip(Bytes),
+    /// What the host has heard of all nodes.
+    Rumours,
+    /// To a group's leader: lets the followers serve this snapshot as soon as they can.
+    Close { group: GroupId, at: Timestamp },
+}
+
+/// What gossip says of a node that is alive.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Rumour {
+    pub worker: WorkerId,
+    /// It answers much later than the others do.
+    pub is_slow: bool,
+    /// Reads and writes a second of the groups that it leads.
+    pub load: u64,
+}
+
 /// What a host does. Two implementations: the host itself, and the client over the network.
 #[async_trait]
 pub trait HostApi: Send + Sync + Debug {
@@ -141,6 +162,9 @@ pub trait HostApi: Send + Sync + Debug {
 
     /// Delivers a message to a replica, and returns its answer.
     async fn deliver(&self, message: ReplicaMessage) -> Answer<Bytes>;
+
+    /// Carries out a call of another node. Only [`PeerCall::Rumours`] is answered with any.
+    async fn peer(&self, call: PeerCall) -> Answer<Vec<Rumour>>;
 }
 
 /// Reaches hosts. Two implementations: gRPC, and the simulated network.

@@ -5,12 +5,14 @@
 //! | [`worker_api`] | what a group's leader does for coordinators and other groups |
 //! | [`reads`] | the messages of its batched lookups |
 //! | [`handover_api`] | what it does when partitions move, split or merge |
+//! | [`upkeep_api`] | what it does for those who look after its tables |
 //! | [`catalog_api`] | what the catalog does for everybody |
 //! | [`coordinator_api`] | what a coordinator does for other coordinators |
 //! | [`calls`] | the methods of the first two as values |
 //! | [`host_api`] | a process that holds replicas: it takes those values, and Raft's messages |
 //! | [`route`] | finds the leader of a group or of the catalog, and repeats calls after a failover |
 //! | [`directory`] | from a group's id to something that can be called |
+//! | [`hedging`] | sends a late request of a scatter to a follower too |
 //! | [`identity`] | how nodes recognise each other |
 //! | [`grpc`] | hosts and coordinators over the network; inside one process they are called directly, without a copy |
 //!
@@ -23,9 +25,11 @@ pub mod directory;
 pub mod error;
 pub mod grpc;
 pub mod handover_api;
+pub mod hedging;
 pub mod host_api;
 pub mod identity;
 pub mod locks;
 pub mod reads;
 pub mod route;
+pub mod upkeep_api;
 pub mod worker_api;

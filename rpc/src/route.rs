@@ -14,4 +14,4 @@ mod oracle;
 
 pub use catalog::CatalogRoute;
 pub use group::GroupRoute;
-pub use leaders::{LEADER_WAIT, Member};
+pub use leaders::{LEADER_WAIT, Member, leader_changes};

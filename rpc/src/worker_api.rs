@@ -43,6 +43,7 @@ use crate::handover_api::{HandoverReply, HandoverRequest};
 use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockWaiter, WaitTicket};
 pub use crate::locks::{LockMode, LockWait, WaitLimit};
 use crate::reads::{ReadRequest, ReadResponse};
+use crate::upkeep_api::{UpkeepReply, UpkeepRequest};
 
 /// The answer to a call: an error is what the client may see.
 pub type Answer<T> = Result<T, Report>;
@@ -546,6 +547,8 @@ pub trait WorkerApi: Send + Sync {
     /// Takes part in a move, split or merge of partitions.
     async fn handover(&self, request: HandoverRequest) -> Answer<HandoverReply>;
 
+    /// Reports, checks or waits for somebody who looks after the group's tables.
+    async fn upkeep(&self, request: UpkeepRequest) -> Answer<UpkeepReply>;
     /// Sizes of partitions (estimates).
     async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>) -> Answer<Vec<PartitionSize>>;
     /// Carries out a task on the group's disk, and returns when it is done.

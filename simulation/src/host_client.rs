@@ -9,7 +9,7 @@ use common::ids::{GroupId, WorkerId};
 use rpc::calls::{CatalogCall, CatalogReply, WorkerCall, WorkerReply};
 use rpc::catalog_api::UpdateStream;
 use rpc::error::RpcError;
-use rpc::host_api::{Addressee, CatalogContext, HostApi, LeaderReply, ReplicaMessage, ReplicaStatus, Transport};
+use rpc::host_api::{Addressee, CatalogContext, HostApi, LeaderReply, PeerCall, ReplicaMessage, ReplicaStatus, Rumour, Transport};
 use rpc::worker_api::{Answer, BatchStream, FragmentRequest};
 
 use crate::cluster::Cluster;
@@ -107,6 +107,10 @@ impl HostApi for SimulatedTransport {
 
     async fn replicas(&self, worker: WorkerId) -> Answer<Vec<ReplicaStatus>> {
         self.send("replicas", move |host| async move { host.replicas(worker).await }).await
+    }
+
+    async fn peer(&self, call: PeerCall) -> Answer<Vec<Rumour>> {
+        self.send("peer", move |host| async move { host.peer(call).await }).await
     }
 
     async fn deliver(&self, message: ReplicaMessage) -> Answer<Bytes> {

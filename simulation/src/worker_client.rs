@@ -10,6 +10,7 @@ use rpc::error::RpcError;
 use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
 use rpc::reads::{ReadRequest, ReadResponse};
+use rpc::upkeep_api::{UpkeepReply, UpkeepRequest};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
     LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadAt, StorageTask,
@@ -225,6 +226,10 @@ impl WorkerApi for Client {
 
     async fn build_index(&self, catalog_version: CatalogVersion, index: Oid) -> Answer<Result<u64, WriteOutcome>> {
         self.call("build_index", move |worker| async move { worker.build_index(catalog_version, index).await }).await
+    }
+
+    async fn upkeep(&self, request: UpkeepRequest) -> Answer<UpkeepReply> {
+        self.call("upkeep", |worker| async move { worker.upkeep(request).await }).await
     }
 
     async fn handover(&self, request: HandoverRequest) -> Answer<HandoverReply> {

@@ -15,7 +15,6 @@ use storage::Engine;
 
 use crate::commit::Pipeline;
 use crate::error::{Result, WorkerError};
-use crate::handover::activity::Activity;
 use crate::handover::copies::Copies;
 use crate::handover::fence::Fence;
 use crate::index::feed_progress::Feeds;
@@ -23,9 +22,11 @@ use crate::index::watermarks::Marks;
 use crate::locks::LockTable;
 use crate::locks::advisory_holders::Advisory;
 use crate::locks::writers::Writers;
+use crate::read::reference_copies::ReferenceCopies;
 use crate::sizes::Sizes;
 use crate::txn::participants::Participants;
 use crate::txn::validator::Validator;
+use crate::upkeep::activity::Activity;
 
 /// How long a request with a newer catalog version waits for the catalog.
 const CATALOG_WAIT: Duration = Duration::from_secs(5);
@@ -55,6 +56,7 @@ pub(crate) struct Core {
     pub(crate) fence: Fence,
     pub(crate) copies: Copies,
     pub(crate) activity: Activity,
+    pub(crate) references: ReferenceCopies,
 }
 
 impl std::fmt::Debug for Core {
@@ -83,6 +85,7 @@ impl Core {
         let written = context.own.map_or(Timestamp::MIN, |own| own.up_to);
         self.check(state, relation, partition).or_else(|stale| match context.at {
             ReadAt::Snapshot(at) if state.serves_former(self.id, partition, at, written) => Ok(()),
+            ReadAt::Snapshot(at) if state.is_still_readable(relation, partition.id, partition.epoch, at) => Ok(()),
             ReadAt::Snapshot(_) | ReadAt::Newest => Err(stale),
         })
     }
@@ -121,8 +124,8 @@ impl Core {
             return Err(WorkerError::SnapshotTooOld);
         }
         let state = self.cache.current();
-        if map_of(&state, relation).is_some() {
-            return Ok(());
+        if let Some(map) = map_of(&state, relation) {
+            return if map.origin_at(at).is_some() { Err(WorkerError::Repartitioned) } else { Ok(()) };
         }
         let dropped = state.dropped_since(CatalogVersion(0)).find(|(dropped, _)| *dropped == relation);
         self.refuse_old(dropped.map_or(at, |(_, dropped)| dropped.at))

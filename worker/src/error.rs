@@ -39,6 +39,9 @@ pub enum WorkerError {
     /// The versions of a snapshot are not kept any more.
     #[error("snapshot too old")]
     SnapshotTooOld,
+    /// The snapshot is from before the key space was complete.
+    #[error("could not serialize access because the table was repartitioned")]
+    Repartitioned,
     /// A call from before a ROLLBACK TO that came after it.
     #[error("transaction {0} was rolled back to a savepoint meanwhile")]
     Undone(TransactionId),
@@ -92,6 +95,7 @@ impl SqlError for WorkerError {
             Self::Undecided(_) | Self::FeedStalled(_) | Self::Deposed(_) => SqlState::CONNECTION_FAILURE,
             Self::InDoubt => SqlState::IO_ERROR,
             Self::Serialization => SqlState::SERIALIZATION_FAILURE,
+            Self::Repartitioned => SqlState::SERIALIZATION_FAILURE,
             Self::SnapshotTooOld => SqlState::SNAPSHOT_TOO_OLD,
             Self::UnknownIndex(_) => SqlState::UNDEFINED_OBJECT,
             Self::ShutDown => SqlState::ADMIN_SHUTDOWN,

@@ -3,14 +3,12 @@
 //! State:
 //! - [`fence`]: the seals, in memory and in the log.
 //! - [`copier`]: how far the copy of a handover is. [`copies`] keeps them.
-//! - [`activity`]: the load of each partition.
 //!
 //! Operations:
 //! - [`admission`]: what reads, locks and writes do at a seal.
 //! - [`source`]: begins, copies and seals.
 //! - [`target`]: imports, and removes the rows of former partitions.
 
-pub(crate) mod activity;
 pub(crate) mod admission;
 pub(crate) mod copier;
 pub(crate) mod copies;

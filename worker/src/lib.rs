@@ -12,7 +12,8 @@
 //! | `locks` | row, table and advisory locks; deadlock detection |
 //! | `commit` | the commit pipeline: timestamps, group commit, and what happens when the log fails |
 //! | `index` | index entries, builds of local indexes, and the feeds of asynchronous indexes |
-//! | `handover` | moves, splits and merges of partitions: copying, seals, and load |
+//! | `handover` | moves, splits and merges of partitions: copying and seals |
+//! | `upkeep` | the sample of requests, and checks of indexes |
 //! | `sizes` | estimated rows and bytes of each partition |
 //! | `background` | periodic tasks |
 //! | `identity` | which worker of which cluster a data directory is; registration at the catalog |
@@ -33,6 +34,7 @@ mod locks;
 mod read;
 mod sizes;
 mod txn;
+mod upkeep;
 pub mod worker;
 
 pub use commit::replicated::ReplicatedLog;

@@ -1,5 +1,5 @@
 //! Reads: [`point`] serves rows by key and short ranges, `spans` the lookups of row plans, [`scan`] produces the column batches of a plan's leaf,
-//! and [`fragments`] runs plan fragments.
+//! [`fragments`] runs plan fragments, and [`reference`] keeps copies of other groups' reference tables for them.
 //!
 //! A read at snapshot T first waits until no batch of the commit pipeline that may get a timestamp at or below T is still in flight. A read of the
 //! newest state runs at the highest timestamp that is fully applied at this worker, and does not ask the oracle.
@@ -9,6 +9,8 @@
 
 pub(crate) mod fragments;
 pub(crate) mod point;
+mod reference;
+pub(crate) mod reference_copies;
 pub(crate) mod scan;
 mod spans;
 

@@ -16,6 +16,7 @@ use rpc::directory::WorkerDirectory;
 use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
 use rpc::reads::{ReadRequest, ReadResponse};
+use rpc::upkeep_api::{UpkeepReply, UpkeepRequest};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
     LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, StorageTask,
@@ -103,6 +104,7 @@ impl Worker {
             fence: Fence::new(Stored::load(&engine)?),
             copies: Default::default(),
             activity: Default::default(),
+            references: Default::default(),
             engine,
             catalog,
             cache,
@@ -138,6 +140,11 @@ impl Worker {
     /// Whether a transaction holds anything here.
     pub fn knows(&self, transaction: TransactionId) -> bool {
         self.core.participants.get(transaction).is_some()
+    }
+
+    /// Its reads and writes a second.
+    pub fn load(&self) -> f64 {
+        self.core.activity.recent(self.core.clock.monotonic()).iter().map(|sample| sample.rate).sum()
     }
 
     /// Whether no transaction holds anything here.
@@ -298,6 +305,10 @@ impl WorkerApi for Worker {
 
     async fn handover(&self, request: HandoverRequest) -> Answer<HandoverReply> {
         Ok(Box::pin(self.core.handover(request)).await?)
+    }
+
+    async fn upkeep(&self, request: UpkeepRequest) -> Answer<UpkeepReply> {
+        Ok(Box::pin(self.core.upkeep(request)).await?)
     }
 
     async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>) -> Answer<Vec<PartitionSize>> {

@@ -55,7 +55,7 @@ impl PartitionKey {
             return Ok(RowKey { values, hash: 0 });
         }
         let types = self.columns.iter().filter_map(|attnum| table.column(*attnum)).map(|column| KeyColumn::ascending(column.ty));
-        let schema = KeySchema { columns: types.collect(), hash_columns: 0, hash_buckets: 0 };
+        let schema = KeySchema { columns: types.collect(), hash_columns: 0, hash_buckets: 0, salts: Vec::new() };
         let hash = hash_of(&schema.key(&values)?);
         Ok(RowKey { values, hash })
     }

@@ -99,6 +99,18 @@ pub struct Index {
     /// The access method as it was named, unless it is btree.
     #[serde(default)]
     pub method: Option<String>,
+    /// What the last check has found wrong with these entries.
+    #[serde(default)]
+    pub damage: Option<Damage>,
+}
+
+/// How an index differs from its table.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Damage {
+    /// The key space that was checked: an index that is rebuilt has another one.
+    pub storage: RelationId,
+    pub missing: u64,
+    pub surplus: u64,
 }
 
 impl Index {
@@ -116,6 +128,11 @@ impl Index {
     /// Whether its entries follow from the log, some time after the commit.
     pub fn is_asynchronous(&self) -> bool {
         matches!(self.scope, IndexScope::Global { maintenance: Maintenance::Async, .. })
+    }
+
+    /// What is known to be wrong with its entries.
+    pub fn known_damage(&self) -> Option<Damage> {
+        self.damage.filter(|damage| damage.storage == self.storage)
     }
 
     /// What it computes of rows, its condition included.

@@ -61,6 +61,9 @@ pub struct Group {
     pub members: Members,
     /// The highest id that a replica was given.
     pub last_replica: ReplicaId,
+    /// The read replicas that it should have: they follow the log and never vote.
+    #[serde(default)]
+    pub readers: Vec<Replica>,
 }
 
 impl Group {
@@ -68,7 +71,24 @@ impl Group {
     pub fn founded(id: GroupId, worker: WorkerId, shards: u32) -> Self {
         let wanted = vec![Replica { id: ReplicaId::FIRST, worker }];
         let members = Members { voters: wanted.clone(), ..Members::default() };
-        Self { id, shards, is_replicated: false, wanted, epoch: 0, retiring: Vec::new(), members, last_replica: ReplicaId::FIRST }
+        let (retiring, readers) = Default::default();
+        Self { id, shards, is_replicated: false, wanted, epoch: 0, retiring, members, last_replica: ReplicaId::FIRST, readers }
+    }
+
+    /// The same with these voters, the preferred leader first, and these read replicas. A worker that still has a replica keeps it.
+    #[must_use]
+    pub fn placed(&self, voters: &[WorkerId], readers: &[WorkerId]) -> Self {
+        let mut last_replica = self.last_replica;
+        let mut replica = |worker: &WorkerId| {
+            self.replica_on(*worker).unwrap_or_else(|| {
+                last_replica.0 += 1;
+                Replica { id: last_replica, worker: *worker }
+            })
+        };
+        let wanted: Vec<Replica> = voters.iter().map(&mut replica).collect();
+        let readers: Vec<Replica> = readers.iter().filter(|worker| !voters.contains(worker)).map(replica).collect();
+        let retiring = self.replicas().filter(|replica| !wanted.contains(replica) && !readers.contains(replica)).copied().collect();
+        Self { is_replicated: true, wanted, epoch: self.epoch + 1, retiring, last_replica, readers, ..self.clone() }
     }
 
     /// The worker that leads it while all is well.
@@ -78,7 +98,7 @@ impl Group {
 
     /// All replicas that their workers must keep.
     pub fn replicas(&self) -> impl Iterator<Item = &Replica> {
-        self.wanted.iter().chain(&self.retiring)
+        self.wanted.iter().chain(&self.readers).chain(&self.retiring)
     }
 
     /// The replica that a worker must keep, if any.
@@ -101,6 +121,9 @@ pub struct ClusterSettings {
     /// Kilobytes a second that all handovers together may copy; 0 for no limit.
     #[serde(default = "default_rebalance_rate")]
     pub rebalance_rate_kb: u64,
+    /// Between two checks of all indexes; 0 for none.
+    #[serde(default = "default_verify_interval")]
+    pub verify_interval_ms: u64,
     /// Counts the changes. A proposal has the revision that it started from, so that it cannot undo a change that it has not seen.
     #[serde(default)]
     pub revision: u64,
@@ -122,9 +145,14 @@ impl Default for ClusterSettings {
             dead_after_ms: 300_000,
             rebalance: RebalanceMode::default(),
             rebalance_rate_kb: default_rebalance_rate(),
+            verify_interval_ms: default_verify_interval(),
             revision: 0,
         }
     }
+}
+
+fn default_verify_interval() -> u64 {
+    24 * 3_600_000
 }
 
 fn default_rebalance_rate() -> u64 {

@@ -1,5 +1,7 @@
 //! How a table or global index is partitioned by key, and which group has each partition.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use common::ids::{CatalogVersion, Epoch, GroupId, PartitionId, RelationId, ShardId, Timestamp};
 use partition::key::KeySchema;
@@ -42,6 +44,11 @@ pub struct Partitioning {
 }
 
 impl Partitioning {
+    /// The columns that decide which partition a row is in.
+    pub fn routing_columns(&self) -> &[i16] {
+        if self.key.salts.is_empty() { &self.columns } else { &self.key_columns }
+    }
+
     /// Whether a table was made without any wish about its partitions.
     pub fn is_unasked(&self) -> bool {
         self.policy == PartitionPolicy::Dynamic && self.key.hash_buckets == 1
@@ -105,9 +112,48 @@ pub struct PartitionMap {
     /// When the epochs rose last: snapshots below may go on with plans of the epoch before.
     #[serde(default)]
     pub raised_at: Timestamp,
+    /// Since this epoch, all have risen for the sake of writers alone: a read at a snapshot may name any of them.
+    #[serde(default)]
+    pub readable_from: Option<Epoch>,
+    /// Of a table whose partitioning was changed online.
+    #[serde(default)]
+    pub origin: Option<Arc<Origin>>,
+}
+
+/// Where the rows of a table were before, for the snapshots that are too old for its key space.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Origin {
+    /// From this snapshot on, the new key space has all rows.
+    pub complete_from: Timestamp,
+    pub partitioning: Partitioning,
+    pub map: PartitionMap,
 }
 
 impl PartitionMap {
+    /// The map of a new key space.
+    pub fn new(relation: RelationId, partitions: Vec<Partition>) -> Self {
+        Self { relation, partitions, raised_at: Timestamp::MIN, readable_from: None, origin: None }
+    }
+
+    /// Raises all epochs: what was planned before is refused.
+    pub fn raise_epochs(&mut self) {
+        self.partitions.iter_mut().for_each(|partition| partition.epoch.0 += 1);
+        self.readable_from = None;
+    }
+
+    /// The same for a change that concerns only writers.
+    pub fn raise_epochs_for_writers(&mut self) {
+        let readable_from = self.readable_from.or(self.partitions.first().map(|first| first.epoch));
+        self.raise_epochs();
+        self.readable_from = readable_from;
+    }
+
+    /// Where the rows are that a snapshot sees, if not here.
+    pub fn origin_at(&self, snapshot: Timestamp) -> Option<&Origin> {
+        let origin = self.origin.as_deref().filter(|origin| snapshot < origin.complete_from)?;
+        origin.map.origin_at(snapshot).or(Some(origin))
+    }
+
     /// Whether a partition has moved, split or merged after that version.
     pub fn has_moved_since(&self, version: CatalogVersion) -> bool {
         self.partitions.iter().filter_map(|partition| partition.arrival).any(|arrival| arrival.version > version)

@@ -9,6 +9,11 @@ use crate::objects::declarative_partitions::{PartitionBound, PartitionKey};
 use crate::objects::triggers::{ConstraintTiming, Trigger};
 use crate::objects::{Check, Column, ForeignKey, Materialized, Partitioning, UniqueConstraint, View};
 
+/// The storage parameter of [`Table::is_reference`].
+pub const REFERENCE: &str = "reference";
+/// The storage parameter of [`Table::salts_itself`].
+pub const AUTO_SALT: &str = "auto_salt";
+
 /// A table.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Table {
@@ -51,6 +56,18 @@ pub struct Table {
     /// Of a partition of its only parent.
     #[serde(default)]
     pub partition_bound: Option<PartitionBound>,
+    /// While its partitioning is changed online.
+    #[serde(default)]
+    pub mirroring: Option<Mirroring>,
+}
+
+/// A table's part in an online change of partitioning. The mirror has the same columns and rows under another key, and checks no constraint.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Mirroring {
+    /// Whoever writes or locks its rows does the same in that mirror.
+    To(Oid),
+    /// It is the mirror of that table.
+    Of(Oid),
 }
 
 impl Table {
@@ -94,6 +111,31 @@ impl Table {
             triggers: Vec::new(),
             defaults: Vec::new(),
         })
+    }
+
+    /// The table that gets copies of its writes.
+    pub fn mirror(&self) -> Option<Oid> {
+        if let Some(Mirroring::To(mirror)) = self.mirroring { Some(mirror) } else { None }
+    }
+
+    /// Whether it gets copies of another table's writes.
+    pub fn is_mirror(&self) -> bool {
+        matches!(self.mirroring, Some(Mirroring::Of(_)))
+    }
+
+    /// Whether a boolean storage parameter is set. Such values are stored as `true` or `false`.
+    fn has_option(&self, name: &str) -> bool {
+        self.options.iter().any(|(given, value)| given == name && value == "true")
+    }
+
+    /// Whether every worker keeps a copy for its joins.
+    pub fn is_reference(&self) -> bool {
+        self.has_option(REFERENCE)
+    }
+
+    /// Whether its hot keys are salted without being asked for.
+    pub fn salts_itself(&self) -> bool {
+        self.has_option(AUTO_SALT)
     }
 
     /// Whether its rows are in its partitions.

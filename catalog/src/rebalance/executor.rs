@@ -20,7 +20,7 @@ use rpc::handover_api::{HandoverReply, HandoverRequest};
 use tokio::time::{Instant, sleep};
 
 use super::resolve::{self, Next};
-use super::throttle::{Pace, Throttle, chunk_bytes};
+use super::throttle::{Pace, Throttle};
 use super::{planning, survey};
 use crate::objects::IndexState;
 use crate::objects::rebalancing::{Handover, Plan, PlanId, PlanKind, PlanState};
@@ -218,8 +218,11 @@ impl Executor {
     /// Has one chunk copied; answers whether the copy has caught up.
     async fn copy(&self, state: &CatalogState, handover: &Handover, pace: &mut Pace) -> Result<bool, Report> {
         let (rate, began) = (state.cluster_settings().rebalance_rate_kb.saturating_mul(1 << 10), Instant::now());
-        let copy = HandoverRequest::Copy { handover: handover.id, bytes_max: chunk_bytes(rate) };
-        let HandoverReply::Copied { bytes, is_caught_up } = self.call(handover.from, copy, CALL_WAIT).await? else { return Err(lost()) };
+        let copy = HandoverRequest::Copy { handover: handover.id, bytes_max: pace.chunk_bytes(rate) };
+        let HandoverReply::Copied { bytes, is_caught_up, has_clients } = self.call(handover.from, copy, CALL_WAIT).await? else {
+            return Err(lost());
+        };
+        pace.has_clients = has_clients;
         let next = self.throttle.next(pace, rate, bytes, began, Instant::now());
         if !is_caught_up {
             tokio::time::sleep_until(next).await;

@@ -98,7 +98,7 @@ fn require_worker(state: &CatalogState, id: WorkerId) -> Result<(), Report> {
 
 /// The bytes of a partition with its co-located ones.
 async fn bytes_at(state: &CatalogState, directory: &dyn WorkerDirectory, map: &PartitionMap, place: usize) -> Result<u64, Report> {
-    let one = |map: &Arc<PartitionMap>| Arc::new(PartitionMap { partitions: vec![map.partitions[place].clone()], ..**map });
+    let one = |map: &Arc<PartitionMap>| Arc::new(PartitionMap::new(map.relation, vec![map.partitions[place].clone()]));
     let Some(family) = Family::of(state, map.relation) else { return Ok(0) };
     let families = [Family { maps: family.maps.iter().map(one).collect() }];
     Ok(Sizes::ask(directory, &families).await?.at(&families[0], 0))

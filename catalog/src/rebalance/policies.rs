@@ -71,7 +71,7 @@ struct Watcher<'a> {
     /// The relations that are always looked at, as of a version of the schema.
     watched: (CatalogVersion, Vec<RelationId>),
     /// Partitions without a cut, and their size then.
-    uncut: HashMap<PartitionId, u64>,
+    uncut: HashMap<(RelationId, PartitionId), u64>,
     seen: Option<Circumstances>,
     balanced: (Option<Circumstances>, Instant),
 }
@@ -123,7 +123,7 @@ impl Watcher<'_> {
                 }
             });
             self.watched = (state.schema_version(), watched.map(|map| map.relation).collect());
-            self.uncut.retain(|id, _| state.former(*id).is_none());
+            self.uncut.retain(|(relation, id), _| state.range_of(*relation, *id).is_some() && state.former(*id).is_none());
         }
         let is_sweep = self.looks.is_multiple_of(LOOKS_PER_SWEEP);
         let active = activity.0.values().filter(|active| {
@@ -149,7 +149,7 @@ impl Watcher<'_> {
 
     /// The split of a place in the middle of its largest member, unless that has not grown much since it had no cut.
     async fn split(&mut self, state: &CatalogState, family: &Family, sizes: &Sizes, place: usize) -> Result<Option<Step>, Report> {
-        let (id, bytes) = (family.lead().partitions[place].id, sizes.at(family, place));
+        let (id, bytes) = ((family.lead().relation, family.lead().partitions[place].id), sizes.at(family, place));
         let Some(largest) = family.maps.iter().max_by_key(|map| sizes.of(map.partitions[place].id)) else { return Ok(None) };
         if self.uncut.get(&id).is_some_and(|then| bytes <= then + then / 4) {
             return Ok(None);

@@ -121,22 +121,12 @@ fn placement(state: &CatalogState) -> Vec<Change> {
             .collect();
         let current: Vec<WorkerId> = group.wanted.iter().map(|replica| replica.worker).collect();
         let next = place(&current, &nodes, setting);
-        if next != current {
+        let readers = group.readers.iter().map(|reader| reader.worker);
+        let readers: Vec<WorkerId> = readers.filter(|id| nodes.iter().any(|node| node.id == *id)).collect();
+        if next != current || readers.len() != group.readers.len() {
             next.iter().filter(|id| !current.contains(id)).for_each(|id| *loads.entry(*id).or_default() += 1);
-            changes.push(Change::PutGroup(moved(group, &next)));
+            changes.push(Change::PutGroup(group.placed(&next, &readers)));
         }
     }
     changes
-}
-
-/// The group with these workers wanted. One that still has a replica keeps it.
-fn moved(group: &Group, workers: &[WorkerId]) -> Group {
-    let mut last_replica = group.last_replica;
-    let mut new = |worker| {
-        last_replica.0 += 1;
-        Replica { id: last_replica, worker }
-    };
-    let wanted: Vec<Replica> = workers.iter().map(|worker| group.replica_on(*worker).unwrap_or_else(|| new(*worker))).collect();
-    let retiring = group.replicas().filter(|replica| !wanted.contains(replica)).copied().collect();
-    Group { is_replicated: true, wanted, epoch: group.epoch + 1, retiring, last_replica, ..group.clone() }
 }

@@ -6,7 +6,7 @@ use common::user_types::UserType;
 
 use crate::error::CatalogError;
 use crate::objects::routines::Routine;
-use crate::objects::{Comment, Index, PartitionMap, Schema, Sequence, Table, View};
+use crate::objects::{Comment, Index, Mirroring, PartitionMap, Schema, Sequence, Table, View};
 use crate::state::changes::Change;
 use crate::state::contents::Contents;
 use crate::state::terms::Term;
@@ -80,6 +80,8 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         Change::PutComment(comment) => put_comment(next, comment),
         Change::DropComment(object, attnum) => drop_comment(next, *object, *attnum),
         Change::ExchangeStorage { tables, indexes } => exchange_storage(next, *tables, indexes)?,
+        Change::Reassign { tables, indexes } => reassign(next, tables, indexes)?,
+        Change::SetReaders { group, epoch, readers } => cluster::set_readers(next, *group, *epoch, readers)?,
         Change::RenameSchema(oid, name) => rename_schema(next, *oid, name)?,
         Change::PutRoutine(routine) => put_routine(next, routine)?,
         Change::DropRoutine(oid) => require(next.routines.remove(oid).is_some(), *oid)?,
@@ -115,7 +117,7 @@ fn raise_epochs(next: &mut Contents, relation: RelationId) {
     let now = next.made_at;
     next.maps.edit(&relation, |map| {
         map.raised_at = now;
-        map.partitions.iter_mut().for_each(|partition| partition.epoch.0 += 1);
+        map.raise_epochs();
     });
 }
 
@@ -206,8 +208,10 @@ fn alter_table(next: &mut Contents, table: &Table) -> Result<(), CatalogError> {
     if old.storage != table.storage {
         next.drop_storage(old.storage);
     }
+    // A mirror that is left over cannot follow other rows or columns.
+    let mirroring = table.mirroring.filter(|_| old.storage == table.storage && old.columns == table.columns);
     // Which indexes it has is for the changes of indexes to say.
-    next.tables.insert(table.oid, Table { indexes: old.indexes.clone(), ..table.clone() });
+    next.tables.insert(table.oid, Table { indexes: old.indexes.clone(), mirroring, ..table.clone() });
     // A row type is interned for the life of the process, so none is made that nothing uses.
     if next.uses_row_type(table.oid)
         && let Some(ty) = row_types::of_table(next, table)
@@ -278,6 +282,15 @@ fn exchange_storage(next: &mut Contents, tables: (Oid, Oid), indexes: &[(Oid, Oi
     Ok(())
 }
 
+fn reassign(next: &mut Contents, tables: &[Table], indexes: &[Index]) -> Result<(), CatalogError> {
+    for table in tables {
+        let old = next.tables.get(&table.oid).cloned().ok_or(CatalogError::MissingObject(table.oid))?;
+        old.indexes.iter().for_each(|index| drop(next.indexes.remove(index)));
+        next.tables.insert(table.oid, Table { indexes: Vec::new(), ..table.clone() });
+    }
+    indexes.iter().try_for_each(|index| create_index(next, index))
+}
+
 fn rename_schema(next: &mut Contents, oid: Oid, name: &str) -> Result<(), CatalogError> {
     let old = next.schemas.get(&oid).ok_or(CatalogError::MissingObject(oid))?;
     if next.schema_named(old.database, name).is_some_and(|other| other.oid != oid) {
@@ -299,6 +312,11 @@ fn drop_table(next: &mut Contents, oid: Oid) -> Result<(), CatalogError> {
     }
     next.sequences.remove_all(Term::table(oid));
     next.tables.remove(&oid);
+    if let Some(Mirroring::Of(original)) = table.mirroring
+        && next.tables.get(&original).is_some_and(|original| original.mirror() == Some(oid))
+    {
+        next.tables.edit(&original, |original| original.mirroring = None);
+    }
     next.drop_storage(table.storage);
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use common::collations::CollationDefinition;
-use common::ids::{GroupId, Oid, RelationId, TransactionId};
+use common::ids::{GroupId, Oid, RelationId, TransactionId, WorkerId};
 use common::user_types::UserType;
 use serde::{Deserialize, Serialize};
 
@@ -91,6 +91,18 @@ pub enum Change {
     OfTransaction(TransactionId, Step),
     /// Of plans and their handovers.
     OfPlans(Box<PlanChange>),
+    /// A table and its mirror exchange their partitionings and key spaces. These are their new definitions, and all their indexes.
+    Reassign {
+        tables: Vec<Table>,
+        indexes: Vec<Index>,
+    },
+    /// The workers that should have read replicas of a group, in place of those that it has.
+    SetReaders {
+        group: GroupId,
+        /// Of the group, as the proposer knows it.
+        epoch: u64,
+        readers: Vec<WorkerId>,
+    },
 }
 
 impl Change {
@@ -103,6 +115,7 @@ impl Change {
             self,
             Self::PutWorker(_)
                 | Self::PutGroup(_)
+                | Self::SetReaders { .. }
                 | Self::PutClusterSettings(_)
                 | Self::PutCoordinator(_)
                 | Self::OfTransaction(_, Step::Prepare { .. })

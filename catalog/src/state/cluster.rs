@@ -94,6 +94,15 @@ pub(crate) fn add_founded_groups(contents: &mut Contents) {
     }
 }
 
+/// Gives a group these read replicas.
+pub(super) fn set_readers(next: &mut Contents, id: GroupId, epoch: u64, readers: &[WorkerId]) -> Result<(), CatalogError> {
+    let group = next.groups.get(&id).filter(|group| group.epoch == epoch).ok_or(CatalogError::ChangedGroup(id))?;
+    let voters: Vec<WorkerId> = group.wanted.iter().map(|replica| replica.worker).collect();
+    let placed = group.placed(&voters, readers);
+    next.groups.insert(id, placed);
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

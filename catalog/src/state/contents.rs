@@ -112,7 +112,9 @@ impl Contents {
 
     /// Forgets a key space's map, and remembers that its rows must go.
     pub(crate) fn drop_storage(&mut self, relation: RelationId) {
-        let epoch = self.maps.remove(&relation).and_then(|map| map.partitions.iter().map(|partition| partition.epoch).max());
-        self.dropped.insert(relation, Dropped { version: self.version, at: self.made_at, epoch });
+        let map = self.maps.remove(&relation);
+        let epoch = map.as_ref().and_then(|map| map.partitions.iter().map(|partition| partition.epoch).max());
+        let readable_from = map.and_then(|map| map.readable_from);
+        self.dropped.insert(relation, Dropped { version: self.version, at: self.made_at, epoch, readable_from });
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use common::ids::{GroupId, TransactionId};
+use common::ids::{GroupId, Timestamp, TransactionId};
 use futures::StreamExt;
 use parking_lot::Mutex;
 use rpc::calls::{WorkerCall, WorkerReply};
@@ -15,7 +15,7 @@ use storage::{Engine, Frame};
 use tokio::sync::watch;
 use worker::{ReplicatedLog, Worker, WorkerError};
 
-use super::GroupSlot;
+use super::{ANNOUNCE, GroupSlot};
 use crate::seat::Tenure;
 
 /// Between looks at a group that is being drained.
@@ -126,6 +126,20 @@ impl GroupSlot {
                 Ok(next.transpose()?.map(|batch| (batch, (batches, ended, busy))))
             });
         Ok(until_ended.boxed())
+    }
+
+    /// Announces a closed timestamp out of turn, unless the last one has passed `at`.
+    pub(crate) async fn close(&self, at: Timestamp) -> Answer<()> {
+        let tenure = self.seat.current()?;
+        if let Some(replica) = self.replica.get().filter(|replica| replica.closed().is_none_or(|closed| closed.newest < at)) {
+            _ = tokio::time::timeout(ANNOUNCE, replica.announce(tenure.service.worker.closed_timestamp().await?)).await;
+        }
+        Ok(())
+    }
+
+    /// The reads and writes a second that it serves as the leader.
+    pub(crate) fn load(&self) -> f64 {
+        self.seat.current().map_or(0.0, |tenure| tenure.service.worker.load())
     }
 
     /// The worker for a read that any replica may answer, if this one has that snapshot.

@@ -10,7 +10,7 @@ use replication::{Replica, ReplicaKey};
 use rpc::calls::{CatalogCall, CatalogReply, WorkerCall, WorkerReply};
 use rpc::catalog_api::UpdateStream;
 use rpc::error::RpcError;
-use rpc::host_api::{self, Addressee, CatalogContext, HostApi, LeaderReply, MemberStatus, ReplicaMessage, ReplicaStatus};
+use rpc::host_api::{self, Addressee, CatalogContext, HostApi, LeaderReply, MemberStatus, PeerCall, ReplicaMessage, ReplicaStatus, Rumour};
 use rpc::worker_api::{Answer, BatchStream, FragmentRequest};
 
 use super::Host;
@@ -94,6 +94,18 @@ impl HostApi for Host {
         let (catalog, groups) = (self.catalog.load(), self.groups.load());
         let catalog = catalog.iter().map(|slot| self.status(worker, slot.key, slot.seat.is_serving(), slot.replica.get()));
         Ok(catalog.chain(groups.values().map(|slot| self.status(worker, slot.key, slot.seat.is_serving(), slot.replica.get()))).collect())
+    }
+
+    async fn peer(&self, call: PeerCall) -> Answer<Vec<Rumour>> {
+        match call {
+            PeerCall::Gossip(message) => _ = self.gossip.get().map(|inbox| inbox.try_send(message)),
+            PeerCall::Rumours => return Ok(self.context().map(|context| context.view.rumours.load().to_vec()).unwrap_or_default()),
+            PeerCall::Close { group, at } => {
+                let slot = self.groups.load().get(&group).cloned().ok_or(RpcError::NotLeader(group))?;
+                slot.close(at).await?;
+            }
+        }
+        Ok(Vec::new())
     }
 
     async fn deliver(&self, ReplicaMessage { group, to, body }: ReplicaMessage) -> Answer<Bytes> {

@@ -7,13 +7,13 @@ use std::time::Duration;
 use catalog::objects::Group;
 use catalog::state::CatalogState;
 use common::error::Report;
-use common::ids::{GroupId, ReplicaId};
+use common::ids::{GroupId, ReplicaId, WorkerId};
 use replication::store::{FOUNDED, Stored};
 use replication::{Peer, Replica, ReplicaKey};
 use storage::Engine;
 use worker::Worker;
 
-use super::Host;
+use super::{Host, PEERS};
 use crate::catalog_slot::CatalogSlot;
 use crate::context::{CATALOG_ADDRESSES, Context};
 use crate::group_slot::GroupSlot;
@@ -21,6 +21,9 @@ use crate::view::catalog_addresses;
 
 /// Between looks, beside those after each change of the catalog.
 const LOOK: Duration = Duration::from_secs(1);
+
+/// Addresses of other nodes that are kept.
+const PEERS_MAX: usize = 16;
 
 impl Host {
     /// Starts the founded group, which is not replicated.
@@ -157,6 +160,10 @@ impl Host {
             );
         }
         let journal = self.store().journal();
+        let peers = peers(state, context.peer.worker);
+        if journal.get::<Vec<String>>(PEERS)?.unwrap_or_default() != peers && journal.problem().is_none() {
+            journal.set(PEERS, &peers).await?;
+        }
         let known: Option<Vec<String>> = journal.get(CATALOG_ADDRESSES)?;
         let now = match catalog_addresses(state) {
             // The founder notes by this key that its own store has been replaced.
@@ -169,4 +176,11 @@ impl Host {
             None => Ok(()),
         }
     }
+}
+
+/// The nodes that are asked for the catalog at the next start, if it is not where it was: the newest ones, once it can move at all.
+fn peers(state: &CatalogState, own: WorkerId) -> Vec<String> {
+    let others = state.hosts().filter(|worker| worker.id != own && !worker.is_removed && !worker.address.is_empty());
+    let addresses: Vec<String> = others.map(|worker| worker.address.clone()).collect();
+    addresses.into_iter().rev().take(if catalog_addresses(state).is_some() { PEERS_MAX } else { 0 }).collect()
 }

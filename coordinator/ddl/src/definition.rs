@@ -20,4 +20,5 @@ pub(crate) mod partition_key;
 pub(crate) mod partition_policy;
 pub(crate) mod split_points;
 pub(crate) mod storage_parameters;
+pub(crate) mod switches;
 pub(crate) mod table_builder;

@@ -110,24 +110,29 @@ pub async fn execute_object(
         && let [action @ TableAction::Cut { splits, bounds }] = alter.actions.as_slice()
     {
         let tag = format!("ALTER {}", alter.kind.keyword());
-        // A block that was opened for this statement alone holds nothing that the plan could wait for.
-        if session.calls.is_running()
-            || session.transaction.is_explicit()
-            || session.transaction.has_work()
-            || session.schema_changes.is_some()
-        {
+        if !stands_alone(session) {
             refuse_in_block(session, &format!("{tag} ... {}", action.words()))?;
         }
         statement_checks::of_object(session, statement)?;
         return cut::execute(session, alter, *splits, bounds).await.map(|()| StatementResult::Command(tag));
     }
+    let is_online =
+        matches!(statement, ObjectStatement::AlterTable(alter) if stands_alone(session) && alter_relation::is_online(session, alter));
     let is_alone = session.open_block(true);
-    let done = execute_object_open(session, statement).await.map_err(|error| error_positions::located(error, parsed));
+    let done = execute_object_open(session, statement, is_online).await.map_err(|error| error_positions::located(error, parsed));
     end_alone(session, is_alone, done).await
 }
 
-async fn execute_object_open(session: &mut SessionState, statement: &ObjectStatement) -> Result<StatementResult, Report> {
-    session.begin_schema_changes().await?;
+/// Whether the session has nothing but this statement. A block that was opened for it alone holds nothing that it could wait for.
+fn stands_alone(session: &SessionState) -> bool {
+    !(session.calls.is_running() || session.transaction.is_explicit() || session.transaction.has_work() || session.schema_changes.is_some())
+}
+
+/// One that `is_online` changes the catalog step by step, and has a transaction for its lock alone.
+async fn execute_object_open(session: &mut SessionState, statement: &ObjectStatement, is_online: bool) -> Result<StatementResult, Report> {
+    if !is_online {
+        session.begin_schema_changes().await?;
+    }
     statement_checks::of_object(session, statement)?;
     name_locks::of_object(session, statement).await?;
     match statement {

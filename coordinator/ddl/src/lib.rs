@@ -61,4 +61,5 @@ pub use database::extension::{create as create_extension, drop as drop_extension
 pub use dispatch::{execute, execute_object};
 pub use maintenance::execute as execute_maintenance;
 pub use routine::routines::execute as execute_routine;
+pub use table::salting::change_salt;
 pub use table::temporary::{after_commit as run_on_commit_actions, discard as discard_temporary};

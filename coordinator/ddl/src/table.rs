@@ -8,6 +8,7 @@
 //! | `add_key`, `using_index`, `alter_foreign_key` | actions on keys |
 //! | `rewrite` | copying all rows into a new definition, for the actions that need it |
 //! | `cut`, `repartition` | SPLIT AT and MERGE AT; PARTITION BY and the parameters of partitioning |
+//! | `mirror`, `mirror_fill`, `salting` | another key or salt while others write the table |
 //! | `inherits`, `partitions`, `typed_tables` | INHERITS; PARTITION OF, ATTACH and DETACH; OF and NOT OF |
 //! | `truncate`, `temporary` | TRUNCATE; ON COMMIT and DISCARD TEMP |
 //! | `statistics` | CREATE, ALTER and DROP STATISTICS |
@@ -22,9 +23,12 @@ pub(crate) mod create_table;
 pub(crate) mod cut;
 mod identity;
 mod inherits;
+mod mirror;
+mod mirror_fill;
 mod partitions;
 pub(crate) mod repartition;
 pub(crate) mod rewrite;
+pub(crate) mod salting;
 pub(crate) mod statistics;
 pub(crate) mod temporary;
 pub(crate) mod truncate;

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::UInt32Type;
 use binder::bound::OutputColumn;
+use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -40,6 +41,7 @@ pub struct CursorParts {
     pub formats: Vec<i16>,
     pub is_holdable: bool,
     pub created_micros: i64,
+    pub state: Arc<CatalogState>,
     pub rows: ScrollRows,
 }
 
@@ -49,6 +51,8 @@ pub struct Cursor {
     pub statement: Arc<str>,
     pub columns: Arc<[OutputColumn]>,
     pub keys: Vec<Oid>,
+    /// The catalog by which those keys were made.
+    state: Arc<CatalogState>,
     pub is_binary: bool,
     pub formats: Vec<i16>,
     pub is_holdable: bool,
@@ -68,6 +72,7 @@ impl Cursor {
             statement: parts.statement,
             columns: parts.columns,
             keys: parts.keys,
+            state: parts.state,
             is_binary: parts.is_binary,
             formats: parts.formats,
             is_holdable: parts.is_holdable,
@@ -176,8 +181,13 @@ impl Cursors {
     }
 
     /// The key of the row of a table where a cursor stands, and the table that the row is in.
-    pub fn row_key(&self, name: &str, relation: Oid, relation_name: &str) -> Result<(Vec<u8>, Oid), Report> {
-        self.get(name).ok_or_else(|| missing(name))?.row_key(relation, relation_name)
+    pub fn row_key(&self, now: &CatalogState, name: &str, relation: Oid, relation_name: &str) -> Result<(Vec<u8>, Oid), Report> {
+        let cursor = self.get(name).ok_or_else(|| missing(name))?;
+        let (key, table) = cursor.row_key(relation, relation_name)?;
+        let [before, after] = [&*cursor.state, now].map(|state| state.table(table).map(|table| table.storage));
+        let is_repartitioned =
+            before != after && after.and_then(|storage| now.partition_map(storage)).is_some_and(|map| map.origin.is_some());
+        if is_repartitioned { Err(query::access::table::repartitioned(relation_name)) } else { Ok((key, table)) }
     }
 
     /// Before the block commits: reads what the cursors that outlive it have not read yet.

@@ -44,6 +44,7 @@ pub async fn execute(
         return Err(Report::clone(denied));
     }
     require_own_writes(session, prepared, origin)?;
+    crate::usage::count(session, prepared);
     if prepared.has_consequences {
         return foreign_keys::execute(session, prepared, parameters).await.map_err(|error| redact(session, prepared, error));
     }

@@ -27,6 +27,7 @@ use crate::session::{RunPlan, SessionState};
 use crate::stale_map::is_stale;
 
 mod formats;
+mod traffic;
 
 /// The column of the result.
 pub(crate) fn columns(format: ExplainFormat) -> Vec<OutputColumn> {
@@ -193,6 +194,7 @@ async fn plan_lines(
     statement: &BoundStatement,
 ) -> Result<Vec<String>, Report> {
     let mut context = statement_context(session, &prepared.view).await?;
+    let traffic = analyze.then(|| traffic::Traffic::measure(Arc::make_mut(&mut context)));
     if analyze {
         session.hosts.catalog.prefetch(plan, &context).await;
     } else {
@@ -224,8 +226,10 @@ async fn plan_lines(
     if let Some(verb) = verb(statement) {
         text.insert(1, verb.to_owned());
     }
-    if analyze {
-        push_totals(&mut text, &rows.to_string(), clock.monotonic().saturating_sub(start));
+    if let Some(traffic) = traffic {
+        let took = clock.monotonic().saturating_sub(start);
+        text.extend(traffic.lines(&session.coordinator, &context).await);
+        push_totals(&mut text, &rows.to_string(), took);
     }
     Ok(text)
 }

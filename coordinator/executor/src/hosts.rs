@@ -6,14 +6,17 @@
 use std::sync::Arc;
 
 use binder::bound::{BoundCall, BoundStatement};
+use bytes::Bytes;
 use catalog::objects::routines::Routine;
 use common::datum::Datum;
 use common::error::Report;
+use common::ids::Oid;
 use common::types::SqlType;
 use datafusion::logical_expr::LogicalPlan;
 use functions::context::CatalogLookup;
 use functions::routines::Invocation;
 use futures::future::BoxFuture;
+use partition::key::KeyColumn;
 use query::context::StatementContext;
 use schema::schema_view::SchemaView;
 use syntax::parse::ParsedStatement;
@@ -57,8 +60,26 @@ pub trait StatementRunner: Send + Sync {
         parameters: &'a [Datum],
     ) -> Running<'a, StatementResult>;
 
+    /// Salts or unsalts a key, in a session of the server's own.
+    fn salt(self: Arc<Self>, change: SaltChange) -> Running<'static, ()>;
+
     /// Runs the ON COMMIT actions of the session's temporary tables.
     fn after_commit<'a>(&self, session: &'a mut SessionState) -> Running<'a, ()>;
+}
+
+/// What `partita.salt_key` and `partita.unsalt_key` ask for. Who asks has the right to.
+#[derive(Clone, Debug)]
+pub struct SaltChange {
+    pub database: String,
+    pub table: Oid,
+    /// The columns of the key for which the value is encoded.
+    pub key: Vec<KeyColumn>,
+    /// See [`partition::salt::Salt::value`].
+    pub value: Bytes,
+    /// `None` removes the salt.
+    pub partitions: Option<i32>,
+    /// The session that waits for it; `None` for `auto_salt`.
+    pub caller: Option<i32>,
 }
 
 /// Runs user-defined functions. The crate `routines` implements it, with one instance for each session.

@@ -42,5 +42,6 @@ mod stale_map;
 pub mod transaction_control;
 pub mod transcoder;
 pub mod triggers;
+mod usage;
 mod volatility;
 mod write;

@@ -23,6 +23,7 @@ use crate::point::PointPlan;
 use crate::read::by_rows::{ByRows, RowPlanCache, Wanted};
 use crate::session::SessionState;
 use crate::session::set_statement::shown_name;
+use crate::usage::Usage;
 use crate::{explain, triggers};
 
 /// A bound statement, and a state of the catalog in which the binding holds.
@@ -54,6 +55,7 @@ pub struct Binding {
     /// The optimised logical plan with its placeholders, made at first use.
     pub optimised: OnceLock<LogicalPlan>,
     footprint: OnceLock<Footprint>,
+    pub(crate) usage: Usage,
     columns: Arc<[OutputColumn]>,
     settings_key: Arc<str>,
     /// The session's schema of temporary objects.
@@ -95,6 +97,7 @@ impl Binding {
             row_plans: Arc::default(),
             optimised: OnceLock::new(),
             footprint: OnceLock::new(),
+            usage: Usage::default(),
             columns,
             settings_key: Arc::clone(session.settings.binding_key()),
             temporary_schema: settings.temporary_schema,
@@ -135,6 +138,7 @@ impl Prepared {
             denied: None,
             optimised: OnceLock::new(),
             footprint: OnceLock::from(Footprint::Other),
+            usage: Usage::default(),
             columns: Arc::clone(&self.columns),
             settings_key: Arc::clone(&self.settings_key),
             temporary_schema: self.temporary_schema.clone(),

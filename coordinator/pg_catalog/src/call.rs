@@ -47,9 +47,10 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result
             let wants_key = name == functions::CURSOR_ROW_KEY;
             let relation = Oid(args.oid(1)?);
             let name = objects::by_oid(&system.catalog, relation).map(|(name, _)| name).unwrap_or_default();
-            let (key, table) = system.cursors.row_key(args.text(0)?, relation, &name)?;
+            let (key, table) = system.cursors.row_key(&system.catalog, args.text(0)?, relation, &name)?;
             Ok(if wants_key { Datum::Bytea(key.into()) } else { Datum::Oid(table.0) })
         }
+        "partita.verify_index" => crate::hot_spots::verify_index(system, Oid(args.oid(0)?)),
         "acldefault" => privileges::defaults(system, args.text(0)?, Oid(args.oid(1)?)),
         "makeaclitem" => privileges::item(system, &args),
         "aclexplode" => privileges::explode(system, args.value(0)),
@@ -58,13 +59,7 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result
             let oid = Oid(args.oid(0)?);
             Ok(text(pg_type::by_oid(oid).map(|ty| quote_ident(ty.name)).or_else(|| system.user_type_name(oid))))
         }
-        "oidvectortypes" => match args.value(0) {
-            Datum::Array(types) => {
-                let name = |ty: &Datum| if let Datum::Oid(oid) = ty { type_name(system, Oid(*oid)) } else { String::new() };
-                Ok(Datum::Text(types.iter().map(name).collect::<Vec<_>>().join(", ")))
-            }
-            other => Ok(other.clone()),
-        },
+        "oidvectortypes" => Ok(type_names(system, args.value(0))),
         "pg_get_expr" => stored_expression(system, &args),
         "nextval" | "setval" if system.read_only => Err(read_only::refused(&format!("{name}()"))),
         "nextval" | "currval" | "setval" => {
@@ -102,6 +97,12 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result
         _ if is_about_absent_objects(name) => Ok(Datum::Null),
         _ => relation_fact(system, name, &args),
     }
+}
+
+fn type_names(system: &SystemContext, types: &Datum) -> Datum {
+    let Datum::Array(types) = types else { return types.clone() };
+    let name = |ty: &Datum| if let Datum::Oid(oid) = ty { type_name(system, Oid(*oid)) } else { String::new() };
+    Datum::Text(types.iter().map(name).collect::<Vec<_>>().join(", "))
 }
 
 /// Objects of any kind, partitions, statistics, keywords, and the statement itself; `None` for other functions.

@@ -19,7 +19,7 @@ use txn::exported_snapshots;
 
 use crate::context::SystemContext;
 use crate::rows::pg_catalog::locks;
-use crate::{call, health, rebalancing};
+use crate::{call, health, hot_spots, rebalancing};
 
 #[async_trait]
 impl CatalogLookup for SystemContext {
@@ -59,7 +59,10 @@ impl CatalogLookup for SystemContext {
                 Ok(Datum::Bool(health::wait(coordinator, limit).await))
             }
             ("partita.remove_worker", [Datum::Int8(worker)]) => self.remove_worker(coordinator, *worker).await.map(|()| Datum::Null),
-            _ if let Some(name) = name.strip_prefix("partita.") => Box::pin(rebalancing::call(self, coordinator, name, args)).await,
+            _ if let Some(name) = name.strip_prefix("partita.") => match Box::pin(hot_spots::call(self, coordinator, name, args)).await {
+                Some(answer) => answer,
+                None => Box::pin(rebalancing::call(self, coordinator, name, args)).await,
+            },
             _ => session.call(name, args, self.wait).await,
         }
     }

@@ -10,6 +10,7 @@ use common::sqlstate::SqlState;
 use common::user_types::UserType;
 use datafusion::logical_expr::LogicalPlan;
 use executor::cursors::Cursors;
+use executor::hosts::StatementRunner;
 use executor::routine_calls::Caller;
 use executor::session::SessionState;
 use executor::session::prepared_statements::PreparedStatements;
@@ -51,6 +52,9 @@ pub(crate) struct SystemContext {
     pub(super) has_written: bool,
     /// Whether it holds anything in a group.
     pub(super) has_locked: bool,
+    pub(super) has_schema_changes: bool,
+    /// Who opens sessions of the server's own; none in a test.
+    pub(super) statements: Option<Arc<dyn StatementRunner>>,
     /// What `pg_export_snapshot` exports.
     pub(super) exporter: Option<Exporter>,
     /// The session as others see it; none in a test.
@@ -84,6 +88,8 @@ impl SystemContext {
             numbers: Arc::clone(&session.numbers),
             has_written: !session.transaction.voters().is_empty(),
             has_locked: session.transaction.has_work(),
+            has_schema_changes: session.schema_changes.is_some(),
+            statements: Some(Arc::clone(&session.hosts.statements)),
             exporter: session.transaction.exporter(),
             connected: Some(Arc::clone(&session.connected)),
             cursors: Arc::clone(&session.cursors),
@@ -118,6 +124,8 @@ impl SystemContext {
             numbers: Arc::default(),
             has_written: false,
             has_locked: false,
+            has_schema_changes: false,
+            statements: None,
             exporter: None,
             connected: None,
             cursors: Arc::default(),

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use catalog::objects::rebalancing::PlanState;
-use catalog::objects::{Group, Worker, WorkerState};
+use catalog::objects::{Damage, Group, Worker, WorkerState};
 use catalog::state::CatalogState;
 use common::ids::{GroupId, WorkerId};
 use partition::replicas::copies;
 use rpc::error::Named;
-use rpc::host_api::{MemberStatus, Replica, ReplicaStatus};
+use rpc::host_api::{MemberStatus, Replica, ReplicaStatus, Rumour};
 use tokio::time::Instant;
 use txn::coordinator::Coordinator;
 use txn::replicas::Survey;
@@ -42,6 +42,8 @@ pub(crate) enum Kind {
     TooFewNodes,
     NoAddress,
     Uneven,
+    SlowWorker,
+    DamagedIndex,
 }
 
 impl Kind {
@@ -62,6 +64,8 @@ impl Kind {
             Self::Disk => ("disk", "Free space on the node's disk, or replace the node."),
             Self::TooFewNodes => ("too_few_nodes", "Add nodes, or lower partita.replicas with ALTER SYSTEM."),
             Self::NoAddress => ("no_address", "Restart its node with --advertise, or with an --rpc address that other nodes can reach."),
+            Self::SlowWorker => ("slow_worker", "Check its network and its load. It gives its leaderships away, and keeps its data."),
+            Self::DamagedIndex => ("damaged_index", "See partita.verify_index, and repair it with REINDEX INDEX CONCURRENTLY."),
             Self::Uneven => ("uneven", "Read the plan in partita.rebalance_steps, then call partita.approve_plan or partita.cancel_plan."),
         }
     }
@@ -88,7 +92,7 @@ impl Condition {
         match member(survey, group, replica) {
             _ if !survey.answers.contains_key(&replica.worker) => Self::Unreachable,
             _ if status.is_some_and(|status| status.problem.is_some()) => Self::Failing,
-            _ if !group.wanted.contains(&replica) => Self::Retiring,
+            _ if group.retiring.contains(&replica) => Self::Retiring,
             _ if status.is_none_or(|status| !status.has_data) => Self::Copying,
             _ if survey.leader(group).is_none() => Self::Leaderless,
             Some(member) if !member.is_reachable => Self::Unreachable,
@@ -153,6 +157,25 @@ pub(crate) fn problems(survey: &Survey) -> Vec<Problem> {
     problems
 }
 
+/// The workers that gossip finds slow.
+pub(crate) fn slow_workers(rumours: &[Rumour]) -> impl Iterator<Item = Problem> {
+    rumours.iter().filter(|rumour| rumour.is_slow).map(|Rumour { worker, .. }| {
+        let text = format!("worker {worker} answers much later than the others");
+        Problem { kind: Kind::SlowWorker, group: None, worker: Some(*worker), text }
+    })
+}
+
+/// The indexes of all databases that differed from their tables when they were checked last.
+pub(crate) fn damaged_indexes(state: &CatalogState) -> impl Iterator<Item = Problem> {
+    state.indexes().filter_map(|index| {
+        let Damage { missing, surplus, .. } = index.known_damage()?;
+        let schema = state.schema(index.schema)?;
+        let (name, database) = (&index.name, &state.database(schema.database)?.name);
+        let text = format!("index {}.{name} of database {database} lacks {missing} entries and has {surplus} too many", schema.name);
+        Some(Problem { kind: Kind::DamagedIndex, group: None, worker: None, text })
+    })
+}
+
 fn of_worker(survey: &Survey, worker: &Worker) -> Option<Problem> {
     let (kind, what) = if worker.is_removed {
         (Kind::RemovedWorker, "is removed, and still holds replicas")
@@ -212,7 +235,7 @@ fn of_replica(survey: &Survey, group: &Group, replica: Replica) -> Option<Proble
         _ if is_removed => (Kind::RetiringCopy, "has not been replaced yet".to_owned()),
         Condition::Copying => (Kind::MissingCopy, "is being built".to_owned()),
         Condition::Lagging => (Kind::LaggingCopy, format!("is {} ms behind", member?.lag_ms?)),
-        Condition::Healthy if !member?.is_voter => (Kind::MissingCopy, "does not vote yet".to_owned()),
+        Condition::Healthy if !member?.is_voter && !group.readers.contains(&replica) => (Kind::MissingCopy, "does not vote yet".to_owned()),
         Condition::Healthy | Condition::Leaderless => return None,
     };
     let text = format!("the copy of {} on worker {} {what}", Named(group.id), replica.worker);

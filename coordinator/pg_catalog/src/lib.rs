@@ -22,6 +22,7 @@ mod context;
 mod definition_text;
 mod health;
 pub mod host;
+mod hot_spots;
 mod object_names;
 mod partition_constraint;
 mod provider;

@@ -44,7 +44,8 @@ pub(crate) async fn call(system: &SystemContext, coordinator: &Coordinator, name
     Ok(Datum::Int8(i64::try_from(id.0).unwrap_or(i64::MAX)))
 }
 
-fn number<T: TryFrom<i64>>(args: &[Datum], at: usize, what: &str) -> Result<T, Report> {
+/// An argument that names an object by its number.
+pub(crate) fn number<T: TryFrom<i64>>(args: &[Datum], at: usize, what: &str) -> Result<T, Report> {
     let Some(Datum::Int8(number)) = args.get(at) else {
         return Err(Report::new(SqlState::NULL_VALUE_NOT_ALLOWED, format!("{what} must not be null")));
     };

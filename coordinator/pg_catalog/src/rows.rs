@@ -13,8 +13,11 @@ use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::Oid;
 use futures::future::BoxFuture;
+use rpc::host_api::Rumour;
 use schema::built_in::objects;
 use txn::replicas::Survey;
+use txn::upkeep::load::Load;
+use types::text::quoting::quote_ident;
 
 use crate::context::SystemContext;
 use crate::sizes::Sizes;
@@ -33,6 +36,27 @@ impl<'a> Reading<'a> {
     /// A schema's name as a value.
     fn schema(&self, oid: Oid) -> Datum {
         objects::schema_name(self.catalog, oid).map_or(Datum::Null, text)
+    }
+
+    /// A relation's name as SQL that any session reads alike.
+    fn qualified(&self, schema: Oid, name: &str) -> String {
+        format!("{}.{}", quote_ident(objects::schema_name(self.catalog, schema).unwrap_or_default()), quote_ident(name))
+    }
+
+    /// What gossip says of the nodes.
+    async fn rumours(self) -> Vec<Rumour> {
+        match &self.system.coordinator {
+            Some(coordinator) => coordinator.rumours().await.unwrap_or_default(),
+            None => Vec::new(),
+        }
+    }
+
+    /// The load of the last seconds, asked now.
+    async fn load(self) -> Load {
+        match &self.system.coordinator {
+            Some(coordinator) => coordinator.load().await,
+            None => Load::default(),
+        }
     }
 
     /// The session's database: the catalog of the information schema.

@@ -49,7 +49,7 @@ fn column(attnum: i16, name: &str, ty: SqlType) -> Column {
 
 fn partitioning(method: PartitionMethod, attnum: i16, ty: SqlType) -> Partitioning {
     let hash_columns = usize::from(method == PartitionMethod::Hash);
-    let key = KeySchema { columns: vec![KeyColumn::ascending(ty)], hash_columns, hash_buckets: 16 };
+    let key = KeySchema { columns: vec![KeyColumn::ascending(ty)], hash_columns, hash_buckets: 16, salts: Vec::new() };
     Partitioning { method, policy: PartitionPolicy::Fixed, columns: vec![attnum], key_columns: vec![attnum], key }
 }
 
@@ -59,6 +59,8 @@ fn map(relation: u32, first: u64, bound: Bytes) -> PartitionMap {
         relation: RelationId(relation),
         partitions: vec![part(first, Bytes::new()), part(first + 1, bound)],
         raised_at: Timestamp::MIN,
+        readable_from: None,
+        origin: None,
     }
 }
 
@@ -101,6 +103,7 @@ fn table() -> Table {
         parents: Vec::new(),
         partition_key: None,
         partition_bound: None,
+        mirroring: None,
     }
 }
 
@@ -123,6 +126,7 @@ fn state() -> Arc<CatalogState> {
         options: Vec::new(),
         predicate: None,
         nulls_not_distinct: false,
+        damage: None,
         method: None,
     };
     let worker = Worker { state: WorkerState::Down, ..Worker::new(WorkerId(1), "w1:7400".into(), 1) };

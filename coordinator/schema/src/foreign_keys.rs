@@ -83,8 +83,12 @@ impl CompiledKey {
             });
             assigned.push(cast(*to, *from)?);
         }
-        let canonical =
-            KeySchema { columns: parent_types.iter().map(|ty| KeyColumn::ascending(*ty)).collect(), hash_columns: 0, hash_buckets: 0 };
+        let canonical = KeySchema {
+            columns: parent_types.iter().map(|ty| KeyColumn::ascending(*ty)).collect(),
+            hash_columns: 0,
+            hash_buckets: 0,
+            salts: Vec::new(),
+        };
         Ok(Self {
             definition: definition.clone(),
             child: child.oid,

@@ -3,11 +3,11 @@
 //! - [`schema_view`]: one catalog state as the binder sees it, with the caches for its version. Start here.
 //! - Write targets: [`target_table`] (row layout, keys, checks, indexes), [`target_tree`] (a table with its inheritance children), [`partition_routing`]
 //!   (declarative partitions), [`foreign_keys`] (compiled keys) and [`write_set`] (a statement's writes by worker and partition).
-//!   [`rerouting`] follows partitions that have moved.
+//!   [`rerouting`] follows partitions that have moved. [`sync_index`] and [`mirror`] add the writes that go with a row.
 //! - Access control: [`privileges`], [`session_roles`] and [`passwords`].
 //! - Configuration: [`settings`] (PostgreSQL's GUCs) and [`isolation`] (transaction modes).
 //! - Objects: [`built_in`] (PostgreSQL's types, functions and system relations), [`operator_classes`], [`routine_signatures`] and [`names`].
-//! - [`storage_parameters`]: partitioning as `pg_class.reloptions`, so that pg_dump preserves it.
+//! - [`storage_parameters`]: partitioning as `pg_class.reloptions`, so that pg_dump preserves it. [`partition_value`]: a partition key as text.
 //!
 //! Invariants:
 //!
@@ -21,9 +21,11 @@
 pub mod built_in;
 pub mod foreign_keys;
 pub mod isolation;
+pub mod mirror;
 pub mod names;
 pub mod operator_classes;
 pub mod partition_routing;
+pub mod partition_value;
 pub mod passwords;
 pub mod privileges;
 pub mod rerouting;
@@ -32,6 +34,7 @@ pub mod schema_view;
 pub mod session_roles;
 pub mod settings;
 pub mod storage_parameters;
+pub mod sync_index;
 pub mod target_table;
 pub mod target_tree;
 pub mod write_set;

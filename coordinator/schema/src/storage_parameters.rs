@@ -7,6 +7,7 @@
 pub mod colocation;
 pub mod shown;
 
+pub use catalog::objects::{AUTO_SALT, REFERENCE};
 use catalog::objects::{IndexColumn, Table};
 pub use catalog::rebalance::policies::SPLIT_SIZE;
 
@@ -53,6 +54,10 @@ pub const OF_TABLES: [&str; 10] =
 pub const OF_INDEXES: [&str; 8] = [SCOPE, MAINTENANCE, PARTITION_BY, SPLIT_AT, PARTITIONS, POLICY, SPLIT_SIZE, PARTITIONS_PER_NODE];
 /// The parameters of a policy, which can be changed without moving a row.
 pub const OF_POLICIES: [&str; 3] = [POLICY, SPLIT_SIZE, PARTITIONS_PER_NODE];
+/// The parameters of an index whose change makes its entries again.
+pub const OF_ENTRIES: [&str; 3] = [SCOPE, MAINTENANCE, PARTITIONS];
+/// The boolean parameters of tables, which take effect at once.
+pub const SWITCHES: [&str; 2] = [REFERENCE, AUTO_SALT];
 
 /// The value of a parameter; the last one if it is given more than once.
 pub fn value<'a>(parameters: &'a [Parameter], name: &str) -> Option<&'a str> {
@@ -71,6 +76,6 @@ pub struct IndexShape<'a> {
 impl IndexShape<'_> {
     /// A local unique index is sound only if equal keys are in the same partition.
     pub fn can_be_local(self, table: &Table) -> bool {
-        !self.unique || table.partitioning.columns.iter().all(|attnum| self.columns.iter().any(|column| column.attnum == *attnum))
+        !self.unique || table.partitioning.routing_columns().iter().all(|attnum| self.columns.iter().any(|column| column.attnum == *attnum))
     }
 }

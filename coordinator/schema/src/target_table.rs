@@ -11,13 +11,13 @@ use std::sync::Arc;
 use binder::bound::ViewCheck;
 use bytes::Bytes;
 use catalog::objects::triggers::Trigger;
-use catalog::objects::{Enforcement, Generated, Index, IndexColumn, IndexScope, Maintenance, PartitionMap, Table};
+use catalog::objects::{Enforcement, Generated, Index, IndexColumn, IndexScope, PartitionMap, Table};
 use catalog::state::CatalogState;
 use catalog::state::pending::own_name;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::{CatalogVersion, Oid};
-use common::row::{self, Field, RowReader};
+use common::row;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::context::SessionSettings;
@@ -29,8 +29,10 @@ use rpc::worker_api::{LockMode, Precondition};
 use types::format_settings::FormatSettings;
 
 use crate::foreign_keys::TableKeys;
+use crate::mirror::Mirror;
 use crate::names;
 use crate::partition_routing::Membership;
+use crate::sync_index::SyncIndex;
 use crate::write_set::{Destination, Refusal, RefusalKind, RowEvent, WriteSet};
 
 /// A CHECK constraint, ready to run over visible rows.
@@ -65,34 +67,6 @@ pub fn check_parameters(types: &[SqlType], values: &[Datum], settings: impl FnOn
     Ok(())
 }
 
-/// A synchronous global index: its entries are written with the row.
-pub struct SyncIndex {
-    pub index: Arc<Index>,
-    pub map: Arc<PartitionMap>,
-    pub bounds: Arc<Bounds>,
-    indexed: IndexedValues,
-    /// Places of the included columns in the stored row.
-    include: Vec<usize>,
-    /// Types of the entry's value: the table key, then the included columns.
-    value_types: Vec<SqlType>,
-}
-
-/// An entry of a synchronous global index.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct IndexEntry {
-    pub key: Bytes,
-    pub value: Bytes,
-    /// Whether no other row may have it.
-    pub is_unique: bool,
-}
-
-impl IndexEntry {
-    /// What must hold of its key when it is written.
-    pub fn precondition(&self) -> Precondition {
-        if self.is_unique { Precondition::Absent } else { Precondition::None }
-    }
-}
-
 /// A table that is written to, at one catalog version.
 pub struct TargetTable {
     pub version: CatalogVersion,
@@ -114,6 +88,8 @@ pub struct TargetTable {
     /// (place in the visible row, what makes the value of it)
     generated: Vec<(usize, RowExpression)>,
     pub sync_indexes: Vec<SyncIndex>,
+    /// While its partitioning is changed online.
+    pub mirror: Option<Mirror>,
     /// The places in the stored row that index entries may be made of.
     indexed: BTreeSet<usize>,
     /// The place of the hidden row id.
@@ -159,13 +135,6 @@ impl TargetTable {
             let bound = binder::bind_expression(text, &names, column.ty, &reader).map_err(|e| e.report())?;
             generated.push((at, RowExpression::compile(&bound.expr, &[("t", &types)], &[], column.ty, settings)?));
         }
-        let mut sync_indexes = Vec::new();
-        for oid in &table.indexes {
-            let Some(index) = state.index(*oid) else { continue };
-            if matches!(index.scope, IndexScope::Global { maintenance: Maintenance::Sync, .. }) {
-                sync_indexes.push(SyncIndex::new(state, &index, table)?);
-            }
-        }
         let key_constraint = table.uniques.iter().find(|u| u.enforced_by == Enforcement::TableKey).map(|u| u.oid);
         let unique_indexes = table.indexes.iter().filter_map(|oid| state.index(*oid)).filter(|index| index.unique);
         // Foreign keys cannot point to what is computed, or to some of the rows.
@@ -189,7 +158,8 @@ impl TargetTable {
             is_watched: watchers(state, table).next().is_some(),
             domains,
             generated,
-            sync_indexes,
+            sync_indexes: SyncIndex::all_of(state, table)?,
+            mirror: Mirror::of(state, table)?,
             indexed: indexed_places(state, table),
             row_id: table.columns.iter().position(|c| c.hidden && !c.dropped),
             key_constraint,
@@ -392,6 +362,7 @@ impl TargetTable {
                 writes.add(index.destination(), entry.key, Some(entry.value), precondition);
             }
         }
+        self.mirror.iter().try_for_each(|mirror| mirror.put(writes, stored, row.clone()))?;
         writes.add(self.destination(), key, Some(row), Precondition::Absent);
         Ok(())
     }
@@ -408,6 +379,7 @@ impl TargetTable {
                 writes.add(index.destination(), entry.key, None, Precondition::None);
             }
         }
+        self.mirror.iter().try_for_each(|mirror| mirror.remove(writes, old))?;
         writes.add(self.destination(), key, None, precondition);
         Ok(())
     }
@@ -430,7 +402,7 @@ impl TargetTable {
         for index in &self.sync_indexes {
             let (before, after) = (index.entry(old, &key)?, index.entry(new, &key)?);
             let stays = matches!((&before, &after), (Some(before), Some(after)) if before.key == after.key);
-            if before == after {
+            if before == after || common::fail_point::is_due("index.entry_lost") {
                 continue;
             }
             if let Some(before) = before.filter(|_| !stays) {
@@ -441,7 +413,9 @@ impl TargetTable {
                 writes.add(index.destination(), after.key, Some(after.value), precondition);
             }
         }
-        writes.add(self.destination(), key, Some(self.encode(new)?), precondition);
+        let row = self.encode(new)?;
+        self.mirror.iter().try_for_each(|mirror| mirror.update(writes, old, new, row.clone()))?;
+        writes.add(self.destination(), key, Some(row), precondition);
         Ok(())
     }
 
@@ -504,52 +478,6 @@ impl TargetTable {
     }
 }
 
-impl SyncIndex {
-    /// Collects what writing entries needs.
-    pub fn new(state: &CatalogState, index: &Arc<Index>, table: &Table) -> Result<Self, Report> {
-        let missing_map = || Report::internal(format!("index \"{}\" has no partition map", index.name));
-        let include: Vec<usize> = index.include.iter().map(|a| place(*a)).collect();
-        let mut value_types = vec![Scalar::Bytea.into()];
-        value_types.extend(include.iter().map(|&at| table.columns[at].ty));
-        Ok(Self {
-            map: state.partition_map(index.storage).ok_or_else(missing_map)?,
-            bounds: state.bounds(index.storage).ok_or_else(missing_map)?,
-            indexed: IndexedValues::new(table, index)?,
-            include,
-            value_types,
-            index: Arc::clone(index),
-        })
-    }
-
-    /// Where the index's entries go.
-    pub fn destination(&self) -> Destination<'_> {
-        Destination { relation: self.index.storage, map: &self.map, bounds: &self.bounds, constraint: Some(self.index.oid) }
-    }
-
-    /// The entry of a stored row; `None` for a row that a partial index does not have.
-    pub fn entry(&self, stored: &[Datum], table_key: &Bytes) -> Result<Option<IndexEntry>, Report> {
-        if !self.indexed.covers(stored)? {
-            return Ok(None);
-        }
-        let values = self.indexed.of(stored)?;
-        let is_unique = self.indexed.are_unique(&values);
-        let key_schema = match &self.index.scope {
-            IndexScope::Global { partitioning, .. } => &partitioning.key,
-            IndexScope::Local => &self.index.key,
-        };
-        let mut key = Vec::with_capacity(48);
-        key_schema.encode(&values, &mut key).map_err(|e| e.report())?;
-        if !is_unique {
-            key.extend_from_slice(table_key);
-        }
-        let mut value = vec![Datum::Bytea(table_key.clone())];
-        value.extend(self.include.iter().map(|&at| stored[at].clone()));
-        let mut out = Vec::with_capacity(32);
-        row::encode_row(&self.value_types, &value, &mut out).map_err(|e| e.report())?;
-        Ok(Some(IndexEntry { key: key.into(), value: out.into(), is_unique }))
-    }
-}
-
 fn indexed_places(state: &CatalogState, table: &Table) -> BTreeSet<usize> {
     let indexes: Vec<_> = table.indexes.iter().filter_map(|oid| state.index(*oid)).collect();
     if indexes.iter().any(|index| index.computations().next().is_some()) {
@@ -557,14 +485,6 @@ fn indexed_places(state: &CatalogState, table: &Table) -> BTreeSet<usize> {
     }
     let attnums = indexes.iter().flat_map(|index| index.columns.iter().map(|column| column.attnum).chain(index.include.iter().copied()));
     attnums.map(place).collect()
-}
-
-/// The table key in the value of an index entry.
-pub fn table_key(value: &[u8]) -> Result<Bytes, Report> {
-    match RowReader::new(value).and_then(|mut reader| reader.next_field(Scalar::Bytea.into())).map_err(|e| e.report())? {
-        Some(Field::Bytea(key)) => Ok(Bytes::copy_from_slice(key)),
-        _ => Err(Report::internal("an index entry has no table key")),
-    }
 }
 
 /// A column's place in the stored row.

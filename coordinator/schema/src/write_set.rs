@@ -36,6 +36,8 @@ impl<'a> Destination<'a> {
 #[derive(Debug, Default)]
 pub struct WriteSet {
     by_group: BTreeMap<GroupId, BTreeMap<(RelationId, PartitionId), PartitionWrites>>,
+    /// The relations that are written with [`Self::add_copy`].
+    copied: Vec<RelationId>,
     bytes: usize,
     rows: usize,
     /// What foreign keys must know of the rows.
@@ -58,6 +60,19 @@ impl WriteSet {
             .or_insert_with(|| PartitionWrites { relation: to.relation, partition, writes: Vec::new(), constraint: to.constraint })
             .writes
             .push(write);
+    }
+
+    /// Adds a change to a mirror. Of these the removals are made first, so a key that passes from one row to another stays.
+    pub(crate) fn add_copy(&mut self, to: Destination<'_>, key: Bytes, row: Option<Bytes>) {
+        if !self.copied.contains(&to.relation) {
+            self.copied.push(to.relation);
+        }
+        self.add(to, key, row, Precondition::None);
+    }
+
+    fn order_copies(&mut self) {
+        let parts = self.by_group.values_mut().flat_map(BTreeMap::values_mut).filter(|part| self.copied.contains(&part.relation));
+        parts.for_each(|part| part.writes.sort_by_key(|write| write.row.is_some()));
     }
 
     /// Sends the writes of partitions that have moved, split or merged to the owners in a newer state. Those of a relation that has changed in
@@ -110,6 +125,7 @@ impl WriteSet {
         if self.bytes <= REQUEST_BYTES_MAX {
             return None;
         }
+        self.order_copies();
         let mut piece = Self::default();
         for (group, parts) in &mut self.by_group {
             for (id, part) in parts.iter_mut() {
@@ -152,6 +168,7 @@ impl WriteSet {
 
     /// Takes everything out, as requests carry it: many rows in the order of their keys, so that the group finds each place near the last.
     pub fn take(&mut self) -> Vec<(GroupId, Vec<PartitionWrites>)> {
+        self.order_copies();
         self.bytes = 0;
         self.rows = 0;
         self.memory = None;

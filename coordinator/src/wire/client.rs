@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use common::error::Report;
+use common::ids::CatalogVersion;
 use common::sqlstate::SqlState;
 use executor::transaction_control::end_implicit;
 use pgwire::messages::response::{CommandComplete, EmptyQueryResponse, ReadyForQuery, TransactionStatus};
@@ -27,6 +28,8 @@ pub(super) struct Client {
     pub(super) portals: HashMap<String, Portal>,
     /// What the client was told of the settings that it is told of.
     reported: Vec<(&'static str, String)>,
+    /// Under `partita.report_routes`: the version of the routes that was reported last.
+    routes: Option<(CatalogVersion, u64)>,
     /// The state of the settings that the client and the socket know.
     revision: Option<Revision>,
     /// An extended statement has failed: messages up to the next Sync are passed over.
@@ -37,7 +40,8 @@ impl Client {
     /// Welcomes a client that was admitted.
     pub(super) fn new(connection: Connection, session: Session) -> Self {
         let key = BackendKeyData::new(session.connected.pid, SecretKey::I32(session.connected.secret));
-        let mut client = Self { connection, session, portals: HashMap::new(), reported: Vec::new(), revision: None, skipping: false };
+        let mut client =
+            Self { connection, session, portals: HashMap::new(), reported: Vec::new(), routes: None, revision: None, skipping: false };
         client.publish_settings();
         client.connection.put(&PgWireBackendMessage::BackendKeyData(key));
         client.connection.put(&PgWireBackendMessage::ReadyForQuery(ReadyForQuery::new(TransactionStatus::Idle)));
@@ -277,10 +281,13 @@ impl Client {
 
     /// Tells the client and the socket of the settings that have changed, by whatever means: SET, `set_config`, the end of a transaction.
     fn publish_settings(&mut self) {
+        self.publish_routes();
         let settings = &self.session.settings;
         if self.revision.replace(settings.revision()) == Some(settings.revision()) {
             return;
         }
+        let reports_routes = settings.show("partita.report_routes").is_ok_and(|value| value == "on");
+        self.routes = reports_routes.then(|| self.routes.unwrap_or_default());
         self.connection.set_encoding(settings.client_encoding());
         self.connection.set_keepalive(settings.keepalive());
         let now: Vec<(&'static str, String)> = settings.reported().collect();
@@ -291,5 +298,15 @@ impl Client {
             }
         }
         self.reported = now;
+        self.publish_routes();
+    }
+
+    /// Tells a partition-aware client that partitions or leaders may have changed.
+    fn publish_routes(&mut self) {
+        let Some(reported) = &mut self.routes else { return };
+        let now = (self.session.coordinator.cache.current().schema_version(), rpc::route::leader_changes());
+        if std::mem::replace(reported, now) != now {
+            self.connection.put_texts(b'S', &[], ["partita.routes_version", &format!("{}.{}", now.0, now.1)]);
+        }
     }
 }

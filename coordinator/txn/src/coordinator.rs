@@ -16,7 +16,9 @@ use common::sqlstate::SqlState;
 use parking_lot::Mutex;
 use query::planner::Planner;
 use rpc::catalog_api::CatalogApi;
-use rpc::coordinator_api::{ActivityState, CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock, SessionTls};
+use rpc::coordinator_api::{
+    ActivityState, CoordinatorApi, IndexBuild, Notified, SessionEnd, SessionInfo, SessionLock, SessionTls, StatementInfo,
+};
 use rpc::directory::{CoordinatorDirectory, WorkerDirectory};
 use rpc::worker_api::{Answer, StorageTask, WorkerApi};
 use schema::schema_view::SystemCatalog;
@@ -28,10 +30,12 @@ use crate::effects::Effects;
 use crate::keep_alive::LiveTransactions;
 use crate::notifications::Notifications;
 use crate::pending_notifications::Listening;
+use crate::row_cache::RowCache;
 use crate::sequences::Sequences;
 use crate::snapshots::{Snapshot, Snapshots};
 use crate::stale_reads::StaleReads;
 use crate::transaction_ids::TransactionIds;
+use crate::upkeep::frequent::FrequentStatements;
 
 /// How a coordinator runs.
 #[derive(Clone, Debug)]
@@ -74,6 +78,8 @@ pub struct ConnectedSession {
     /// Snapshots exported by the open transaction, with their identifiers.
     pub exported_snapshots: Mutex<Vec<(String, Arc<Snapshot>)>>,
     pub effects: Effects,
+    /// How far it is with an index.
+    pub index_build: Mutex<Option<IndexBuild>>,
 }
 
 impl ConnectedSession {
@@ -98,6 +104,7 @@ impl ConnectedSession {
             query_micros: activity.query_micros,
             state_micros: activity.state_micros,
             tls: self.tls.get().cloned(),
+            index_build: self.index_build.lock().clone(),
             exported_snapshots: self.exported_snapshots.lock().iter().map(|(name, _)| name.clone()).collect(),
         }
     }
@@ -138,6 +145,10 @@ pub struct Coordinator {
     pub transactions: LiveTransactions,
     pub snapshots: Arc<Snapshots>,
     pub(crate) stale_reads: StaleReads,
+    pub row_cache: RowCache,
+    pub frequent: FrequentStatements,
+    /// The numbers of the temporary schemas that tasks keep.
+    pub(crate) schema_leases: Mutex<HashSet<i32>>,
     pub(crate) transaction_ids: TransactionIds,
     pub planner: Planner,
     pub sequences: Sequences,
@@ -185,6 +196,9 @@ impl Coordinator {
             transactions: LiveTransactions::default(),
             snapshots: Arc::default(),
             stale_reads,
+            row_cache: RowCache::default(),
+            frequent: FrequentStatements::default(),
+            schema_leases: Mutex::default(),
             transaction_ids: TransactionIds::default(),
             planner,
             sequences: Sequences::default(),
@@ -336,6 +350,7 @@ impl Coordinator {
             tls: OnceLock::new(),
             exported_snapshots: Mutex::default(),
             effects: Effects::default(),
+            index_build: Mutex::default(),
             activity: Mutex::new(Activity {
                 state: ActivityState::Idle,
                 query: "".into(),
@@ -364,9 +379,9 @@ impl Coordinator {
         self.sessions.lock().get(&pid).cloned()
     }
 
-    /// Whether the session with that number is one of this coordinator's.
+    /// Whether a session of this coordinator has that number, or one of its tasks.
     pub(crate) fn is_connected(&self, pid: i32) -> bool {
-        self.sessions.lock().contains_key(&pid)
+        self.sessions.lock().contains_key(&pid) || self.schema_leases.lock().contains(&pid)
     }
 
     /// The connected clients.
@@ -401,6 +416,10 @@ impl CoordinatorApi for Coordinator {
 
     async fn advisory_locks(&self) -> Answer<Vec<SessionLock>> {
         Ok(self.advisory_sessions.collect())
+    }
+
+    async fn statements(&self) -> Answer<Vec<StatementInfo>> {
+        Ok(self.frequent.all())
     }
 
     async fn cancel(&self, pid: i32, secret: i32) -> Answer<()> {

@@ -8,6 +8,7 @@
 //! - [`replicas`]: who leads each group, and how far its copies are. `stale_reads`: a snapshot that followers can serve. [`effects`]: whether a statement
 //!   may be run again after a failover.
 //! - [`schema_changes`]: DDL inside a transaction.
+//! - [`upkeep`]: load, frequent statements and checks of indexes. [`row_cache`]: rows for stale reads.
 //! - [`advisory_locks`] and [`sequences`].
 //! - `notifications`, [`pending_notifications`] and `notification_outbox`: LISTEN and NOTIFY.
 //!
@@ -36,6 +37,7 @@ pub mod peers;
 pub mod pending_notifications;
 mod plans;
 pub mod replicas;
+pub mod row_cache;
 pub mod schema_changes;
 pub mod sequences;
 pub mod snapshots;
@@ -44,3 +46,4 @@ pub mod transaction;
 pub mod transaction_block;
 mod transaction_ids;
 pub mod transaction_numbers;
+pub mod upkeep;

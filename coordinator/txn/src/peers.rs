@@ -60,7 +60,7 @@ impl Coordinator {
         }
     }
 
-    async fn ask_others<T, F: Future<Output = Answer<T>>>(&self, ask: impl Fn(Arc<CoordinatorClient>) -> F) -> Vec<T> {
+    pub(crate) async fn ask_others<T, F: Future<Output = Answer<T>>>(&self, ask: impl Fn(Arc<CoordinatorClient>) -> F) -> Vec<T> {
         let calls = self.others().into_iter().map(|other| tokio::time::timeout(ANSWER_WAIT, ask(other)));
         join_all(calls).await.into_iter().filter_map(|answer| answer.ok()?.ok()).collect()
     }

@@ -8,7 +8,7 @@ use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use catalog::state::rebalancing::PlanChange;
 use common::error::Report;
-use common::ids::CatalogVersion;
+use common::ids::{CatalogVersion, PartitionId, WorkerId};
 use common::sqlstate::SqlState;
 
 use crate::coordinator::Coordinator;
@@ -36,6 +36,12 @@ impl Coordinator {
                 proposed => return proposed.map(|_| result),
             }
         }
+    }
+
+    /// Gives the group of a partition a read replica on a worker, or takes it away.
+    pub async fn set_read_replica(&self, partition: PartitionId, worker: WorkerId, is_wanted: bool) -> Result<(), Report> {
+        self.state_for_plans().await?;
+        self.change_plans(|state| Ok(((), catalog::rebalance::readers::change(state, partition, worker, is_wanted)?))).await
     }
 
     /// Stores a plan, as proposed or as running.

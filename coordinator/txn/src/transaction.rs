@@ -186,7 +186,13 @@ impl Transaction {
     pub fn mark(&mut self) -> Mark {
         self.stage += 1;
         let written = Timestamp(self.written.load(Ordering::Acquire));
-        Mark { written, stage: self.stage - 1, has_written: self.has_written, buffer: self.buffer.clone(), partitions: self.partitions.len() }
+        Mark {
+            written,
+            stage: self.stage - 1,
+            has_written: self.has_written,
+            buffer: self.buffer.clone(),
+            partitions: self.partitions.len(),
+        }
     }
 
     /// Undoes everything that was written since, and lets go of what was locked since.

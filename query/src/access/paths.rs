@@ -70,7 +70,9 @@ pub struct Access {
 
 /// Ways to read a table under constraints, the best one first; the table's own order is always among them.
 pub fn choose(state: &CatalogState, table: &Table, conditions: &IndexConditions) -> Result<Vec<Access>, Report> {
-    let by_key = by_table_key(state, table, conditions.constraints())?;
+    let map = state.partition_map(table.storage).ok_or_else(|| missing_map(&table.name))?;
+    let bounds = state.bounds(table.storage).ok_or_else(|| missing_map(&table.name))?;
+    let by_key = by_table_key(table, (&map, &bounds), conditions.constraints())?;
     if by_key.route.kind == RouteKind::Point || by_key.route.read == 0 {
         return Ok(vec![by_key]);
     }
@@ -123,24 +125,29 @@ fn missing_map(name: &str) -> Report {
     Report::internal(format!("relation \"{name}\" has no partition map"))
 }
 
-fn by_table_key(state: &CatalogState, table: &Table, constraints: &Constraints) -> Result<Access, Report> {
-    let map = state.partition_map(table.storage).ok_or_else(|| missing_map(&table.name))?;
-    let bounds = state.bounds(table.storage).ok_or_else(|| missing_map(&table.name))?;
+/// The access by a table's own key, in these partitions.
+pub fn by_table_key(table: &Table, (map, bounds): (&PartitionMap, &Bounds), constraints: &Constraints) -> Result<Access, Report> {
     if let Some(key) = constraints.row_key() {
         let ranges = vec![KeyRange::point(key)];
-        let groups = pieces(&map, &bounds, &ranges);
+        let groups = pieces(map, bounds, &ranges);
         let route = route(&groups, map.partitions.len(), true, table.name.clone(), vec![ROW_KEY.to_owned()]);
         return Ok(Access { structure: Structure::Table, groups, route, ranges: 1, is_one_hash: true });
     }
     let partitioning = &table.partitioning;
     let columns = column_constraints(table, partitioning.key_columns.iter().copied(), constraints);
     let pruned = prune_alternatives(table, constraints, &columns)?;
-    let groups = pieces(&map, &bounds, &pruned.ranges);
+    let groups = pieces(map, bounds, &pruned.ranges);
     let is_point = (0..partitioning.columns.len()).all(|at| is_single(columns.get(at)));
     let names =
         partitioning.key_columns.iter().take(pruned.columns_used).filter_map(|a| table.column(*a)).map(|c| c.name.clone()).collect();
     let route = route(&groups, map.partitions.len(), is_point, table.name.clone(), names);
-    Ok(Access { structure: Structure::Table, groups, route, ranges: pruned.ranges.len(), is_one_hash: is_point })
+    Ok(Access {
+        structure: Structure::Table,
+        groups,
+        route,
+        ranges: pruned.ranges.len(),
+        is_one_hash: is_point && partitioning.key.salts.is_empty(),
+    })
 }
 
 /// The access through an index whose first columns are bound to values, and how many are.

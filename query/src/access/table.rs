@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use async_trait::async_trait;
-use catalog::objects::{Partitioning, Table};
+use catalog::objects::{PartitionMap, Partitioning, Table};
+use common::error::Report;
 use common::ids::Oid;
 use common::row::{ROW_KEY, ROW_VERSION};
+use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::tree_node::TreeNode;
@@ -15,6 +17,8 @@ use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableScan, TableSource, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::empty::EmptyExec;
+use partition::bounds::Bounds;
+use rpc::worker_api::ReadAt;
 
 use crate::access::index_conditions::IndexConditions;
 use crate::access::partition_pruning;
@@ -60,6 +64,11 @@ impl PartitaTable {
     /// The table.
     pub fn oid(&self) -> Oid {
         self.oid
+    }
+
+    /// The table and the attnum of a column of the schema.
+    pub(crate) fn column(&self, at: usize) -> Option<(Oid, i16)> {
+        Some((self.oid, i16::try_from(self.columns.get(at)?.0 + 1).ok()?))
     }
 
     fn type_of(&self, name: &str) -> Option<SqlType> {
@@ -128,13 +137,42 @@ impl TableProvider for PartitaTable {
             return Ok(Arc::new(EmptyExec::new(schema)));
         }
         let limit = if filters.is_empty() { limit } else { None };
+        if let Some((former, map)) = former_layout(&statement, &table).map_err(raise)? {
+            if columns.contains(&ScanColumn::RowKey) {
+                return Err(raise(repartitioned(&table.name)));
+            }
+            let bounds = Bounds::new(map.partitions.iter().skip(1).map(|partition| partition.lower.clone()).collect());
+            let way = paths::by_table_key(&former, (&map, &bounds), conditions.constraints()).map_err(raise)?;
+            return plan(&statement, (&former, &map), way, columns, schema, limit);
+        }
         for way in paths::choose(&statement.catalog, &table, &conditions).map_err(raise)? {
             if is_usable(&way, &table, &statement).await? {
-                return plan(&statement, &table, way, columns, schema, limit);
+                let cut = if let Structure::GlobalIndex(index) = &way.structure { index.storage } else { table.storage };
+                let map =
+                    statement.catalog.partition_map(cut).ok_or_else(|| DataFusionError::Internal("a relation without a map".into()))?;
+                return plan(&statement, (&table, &map), way, columns, schema, limit);
             }
         }
         Err(DataFusionError::Internal("no way to read the table".into()))
     }
+}
+
+/// The table as it was partitioned at the statement's snapshot, if that was changed online since.
+fn former_layout(statement: &StatementContext, table: &Table) -> Result<Option<(Arc<Table>, PartitionMap)>, Report> {
+    let (ReadAt::Snapshot(at), Some(map)) = (statement.read.at, statement.catalog.partition_map(table.storage)) else { return Ok(None) };
+    let Some(origin) = map.origin_at(at) else { return Ok(None) };
+    // What the transaction has written since then may not be there.
+    if statement.read.own.as_ref().is_some_and(|own| own.writes.up_to >= origin.complete_from) {
+        return Err(repartitioned(&table.name));
+    }
+    let former = Table { storage: origin.map.relation, partitioning: origin.partitioning.clone(), indexes: Vec::new(), ..table.clone() };
+    Ok(Some((Arc::new(former), origin.map.clone())))
+}
+
+/// The error of a transaction that cannot go on with a table because its partitioning has changed.
+pub fn repartitioned(table: &str) -> Report {
+    Report::new(SqlState::SERIALIZATION_FAILURE, format!("could not serialize access because table \"{table}\" was repartitioned"))
+        .with_hint("The transaction might succeed if retried.")
 }
 
 /// Whether an access may answer the statement.
@@ -149,24 +187,19 @@ async fn is_usable(way: &Access, table: &Table, statement: &StatementContext) ->
 
 fn plan(
     statement: &Arc<StatementContext>,
-    table: &Arc<Table>,
+    (table, map): (&Arc<Table>, &PartitionMap),
     way: Access,
     columns: Vec<ScanColumn>,
     schema: SchemaRef,
     limit: Option<usize>,
 ) -> Result<Arc<dyn ExecutionPlan>> {
     let route = Arc::new(way.route);
-    let cut = match &way.structure {
-        Structure::GlobalIndex(index) => index.storage,
-        Structure::Table | Structure::LocalIndex(_) => table.storage,
-    };
-    let map = statement.catalog.partition_map(cut).ok_or_else(|| DataFusionError::Internal("a relation without a partition map".into()))?;
-    let (slots, targets, streams) = streams(&way.groups, &map);
+    let (slots, targets, streams) = streams(&way.groups, map);
     if streams.is_empty() {
         return Ok(Arc::new(EmptyExec::new(schema)));
     }
     let places = (slots.into(), targets.into());
-    let layout = Layout::of_scan(table, &map, &columns);
+    let layout = Layout::of_scan(table, map, &columns);
     let spec = ScanSpec {
         table: table.oid,
         storage: table.storage,
@@ -190,7 +223,13 @@ fn plan(
                     ScanExec::new(Arc::new(spec), schema).in_buckets(Some(Arc::new(buckets)))
                 }
             };
-            Ok(Arc::new(ScatterExec::new(Arc::new(leaf), places, layout, vec![route])))
+            let copies = match map.partitions.as_slice() {
+                [only] if table.is_reference() => {
+                    Some(AccessPath::Copy { owner: only.group, is_known: statement.read.at_group(only.group).is_known })
+                }
+                _ => None,
+            };
+            Ok(Arc::new(ScatterExec::new(Arc::new(leaf), places, layout, vec![route]).with_copies(copies)))
         }
         Structure::LocalIndex(index) => {
             let access = AccessPath::LocalIndex { index: index.oid, storage: index.storage };

@@ -15,7 +15,7 @@ use partition::key::KeyColumn;
 
 use crate::access::paths::GroupPieces;
 use crate::distributed::scatter::Target;
-use crate::scan::{ScanColumn, ScanPiece};
+use crate::scan::{AccessPath, ScanColumn, ScanPiece};
 
 /// Streams that one group is asked for, at most: one for each core of a small machine.
 const STREAMS_MAX: usize = 4;
@@ -44,8 +44,8 @@ impl Layout {
     pub fn of_scan(table: &Table, map: &PartitionMap, columns: &[ScanColumn]) -> Option<Self> {
         let partitioning = &table.partitioning;
         let is_hash = partitioning.method == PartitionMethod::Hash && partitioning.key.hash_columns == partitioning.columns.len();
-        // No bound of a hash table parts the rows that have the same values of its partition columns.
-        if !is_hash {
+        // No bound of a hash table parts the rows that have the same values of its partition columns, but a salt does.
+        if !is_hash || !partitioning.key.salts.is_empty() {
             return None;
         }
         let place = |attnum: &i16| {
@@ -108,7 +108,9 @@ pub fn in_slots(fragment: &Arc<dyn ExecutionPlan>, have: &[Slot], wanted: &[Slot
     let moved = Arc::clone(fragment).transform_up(|node| match node.downcast_ref::<crate::exec::scan::ScanExec>() {
         None => Ok(Transformed::no(node)),
         Some(scan) => {
-            let streams = places.iter().map(|place| place.map_or_else(Vec::new, |at| scan.spec().streams[at].clone())).collect();
+            // Each stream has all of a copy.
+            let absent = matches!(scan.spec().access, AccessPath::Copy { .. }).then_some(0);
+            let streams = places.iter().map(|place| place.or(absent).map_or_else(Vec::new, |at| scan.spec().streams[at].clone())).collect();
             Ok(Transformed::yes(Arc::new(scan.with_streams(streams)) as Arc<dyn ExecutionPlan>))
         }
     })?;

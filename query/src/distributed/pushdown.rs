@@ -22,9 +22,10 @@ use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 
-use crate::distributed::codec;
+use crate::access::paths::Route;
 use crate::distributed::layout::Layout;
-use crate::distributed::scatter::{ScatterExec, limited};
+use crate::distributed::scatter::{Beside, ScatterExec, limited};
+use crate::distributed::{codec, reference};
 use crate::exec::coordinator_only::is_bound_to_coordinator;
 use crate::exec::scan::ScanExec;
 use crate::optimizer::equivalences::{VaryingExec, tells_too_much};
@@ -83,27 +84,22 @@ fn changed(new: Option<ScatterExec>, old: &Arc<dyn ExecutionPlan>) -> Transforme
     }
 }
 
-/// A join of two scatters whose streams line up, as one scatter.
+/// A join of two scatters as one, if their streams line up or one reads a reference table.
 fn joined(join: &HashJoinExec) -> Result<Option<ScatterExec>> {
     let (Some(left), Some(right)) = (join.left().downcast_ref::<ScatterExec>(), join.right().downcast_ref::<ScatterExec>()) else {
         return Ok(None);
     };
-    let (Some(l), Some(r)) = (left.layout(), right.layout()) else { return Ok(None) };
-    let column = |expr: &Arc<dyn PhysicalExpr>| expr.downcast_ref::<Column>().map(Column::index);
-    let on: Vec<_> = join.on().iter().map(|(l, r)| (column(l), column(r))).collect();
-    let is_joined = |(l, r): (&usize, &usize)| on.contains(&(Some(*l), Some(*r)));
     let node: Arc<dyn ExecutionPlan> = Arc::new(join.builder().build()?);
     // What a NULL in one stream says of all rows is not known in another.
-    if join.null_aware
-        || tells_too_much(&node)
-        || !l.lines_up(r)
-        || !l.columns.iter().zip(&r.columns).all(is_joined)
-        || needs_coordinator(&node)?
-    {
+    if join.null_aware || tells_too_much(&node) || needs_coordinator(&node)? {
         return Ok(None);
     }
-    let layout = joined_layout(join, l, r);
-    let beside = left.beside(right)?;
+    let (beside, layout) = match colocated(join, left, right)? {
+        Some(beside) => (beside, joined_layout(join, left.layout(), right.layout())),
+        None if let Some(beside) = with_copy(join, right, left, true)? => (beside, joined_layout(join, None, right.layout())),
+        None if let Some(beside) = with_copy(join, left, right, false)? => (beside, joined_layout(join, left.layout(), None)),
+        None => return Ok(None),
+    };
     let inside = HashJoinExec::try_new(
         without_order(beside.left)?,
         beside.right,
@@ -118,6 +114,29 @@ fn joined(join: &HashJoinExec) -> Result<Option<ScatterExec>> {
     Ok(Some(ScatterExec::new(Arc::new(inside), beside.places, layout, beside.routes)))
 }
 
+/// Both sides of a join by the partition columns of tables that are cut alike.
+fn colocated(join: &HashJoinExec, left: &ScatterExec, right: &ScatterExec) -> Result<Option<Beside>> {
+    let (Some(l), Some(r)) = (left.layout(), right.layout()) else { return Ok(None) };
+    let column = |expr: &Arc<dyn PhysicalExpr>| expr.downcast_ref::<Column>().map(Column::index);
+    let on: Vec<_> = join.on().iter().map(|(l, r)| (column(l), column(r))).collect();
+    let is_joined = |(l, r): (&usize, &usize)| on.contains(&(Some(*l), Some(*r)));
+    (l.lines_up(r) && l.columns.iter().zip(&r.columns).all(is_joined)).then(|| left.beside(right)).transpose()
+}
+
+/// Both sides of a join in the streams of `large`, if the other side is a reference table.
+fn with_copy(join: &HashJoinExec, large: &ScatterExec, small: &ScatterExec, is_left: bool) -> Result<Option<Beside>> {
+    let places = large.places();
+    let Some(copy) = reference::copied(small, places.1.len())?.filter(|_| reference::may_copy(*join.join_type(), is_left)) else {
+        return Ok(None);
+    };
+    let as_copy =
+        |route: &Arc<Route>| Arc::new(Route { why: "a reference table: each worker reads its copy".into(), ..Route::clone(route) });
+    let routes = large.routes().iter().cloned().chain(small.routes().iter().map(as_copy)).collect();
+    let own = Arc::clone(large.fragment());
+    let (left, right) = if is_left { (copy, own) } else { (own, copy) };
+    Ok(Some(Beside { left, right, places, routes }))
+}
+
 /// A join's left side, whose scans tell no order: see [`crate::optimizer::equivalences`].
 fn without_order(fragment: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let unordered = fragment.transform_up(|node| match node.downcast_ref::<ScanExec>().filter(|scan| scan.order().is_some()) {
@@ -128,17 +147,17 @@ fn without_order(fragment: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPl
 }
 
 /// Where the partition columns are behind a join, on a side whose rows all stay what they are.
-fn joined_layout(join: &HashJoinExec, left: &Layout, right: &Layout) -> Option<Layout> {
+fn joined_layout(join: &HashJoinExec, left: Option<&Layout>, right: Option<&Layout>) -> Option<Layout> {
     let width = join.left().schema().fields().len();
     let at = |place: usize| match &join.projection {
         Some(projection) => projection.iter().position(|p| *p == place),
         None => Some(place),
     };
     match join.join_type() {
-        JoinType::Inner => left.moved(at).or_else(|| right.moved(|place| at(place + width))),
-        JoinType::Left | JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark => left.moved(at),
-        JoinType::Right => right.moved(|place| at(place + width)),
-        JoinType::RightSemi | JoinType::RightAnti | JoinType::RightMark => right.moved(at),
+        JoinType::Inner => left.and_then(|left| left.moved(at)).or_else(|| right?.moved(|place| at(place + width))),
+        JoinType::Left | JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark => left?.moved(at),
+        JoinType::Right => right?.moved(|place| at(place + width)),
+        JoinType::RightSemi | JoinType::RightAnti | JoinType::RightMark => right?.moved(at),
         JoinType::Full => None,
     }
 }

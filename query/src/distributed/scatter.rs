@@ -20,6 +20,7 @@ use datafusion::physical_plan::sort_pushdown::SortOrderPushdownResult;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
 use futures::{StreamExt, TryStreamExt};
+use rpc::hedging::Scatter;
 use rpc::worker_api::{Answer, FragmentPlan, FragmentRequest, LocalPlan, PartitionRef};
 
 use crate::access::paths::Route;
@@ -32,6 +33,7 @@ use crate::exec::scan::ScanExec;
 use crate::exec::yielding::CheckpointExec;
 use crate::optimizer::equivalences::has_grouping_sets;
 use crate::read_log::ReadLog;
+use crate::scan::AccessPath;
 
 /// Who runs one output partition.
 #[derive(Clone, Debug)]
@@ -87,6 +89,9 @@ pub struct ScatterExec {
     /// One for each table that is read.
     routes: Vec<Arc<Route>>,
     properties: Arc<PlanProperties>,
+    /// Of a scatter that reads one reference table and nothing else: how any worker reads it.
+    copy_access: Option<AccessPath>,
+    requests: Arc<Scatter>,
     encoded: OnceLock<Bytes>,
     /// The fragment as it runs in this process.
     local: OnceLock<Arc<dyn ExecutionPlan>>,
@@ -113,6 +118,8 @@ impl ScatterExec {
         );
         Self {
             fragment,
+            copy_access: None,
+            requests: Arc::new(Scatter::new(targets.len())),
             targets,
             slots,
             layout,
@@ -125,7 +132,24 @@ impl ScatterExec {
 
     /// The same with an operator more in its fragment.
     pub fn with_fragment(&self, fragment: Arc<dyn ExecutionPlan>, layout: Option<Layout>) -> Self {
-        Self::new(fragment, (Arc::clone(&self.slots), Arc::clone(&self.targets)), layout, self.routes.clone())
+        Self::new(fragment, self.places(), layout, self.routes.clone()).with_copies(self.copy_access.clone())
+    }
+
+    /// The same, of a table that any worker can read in this way.
+    #[must_use]
+    pub fn with_copies(mut self, access: Option<AccessPath>) -> Self {
+        self.copy_access = access;
+        self
+    }
+
+    /// See [`Self::with_copies`].
+    pub fn copy_access(&self) -> Option<&AccessPath> {
+        self.copy_access.as_ref()
+    }
+
+    /// Its streams, and who runs them.
+    pub fn places(&self) -> (Arc<[Slot]>, Arc<[Target]>) {
+        (Arc::clone(&self.slots), Arc::clone(&self.targets))
     }
 
     /// Both fragments in the same streams: the slots of either side, who runs them, and the fragments.
@@ -184,6 +208,9 @@ impl ScatterExec {
 fn note_reads(fragment: &Arc<dyn ExecutionPlan>, stream: usize, streams: usize, target: &Target, reads: &ReadLog) {
     if let Some(scan) = fragment.downcast_ref::<ScanExec>() {
         let spec = scan.spec();
+        if let AccessPath::Copy { owner, .. } = spec.access {
+            return spec.streams.iter().flatten().take(1).for_each(|piece| reads.add_piece(owner, spec, piece));
+        }
         let all = spec.streams.iter().enumerate().filter(|(at, _)| *at == stream || spec.streams.len() != streams);
         for piece in all.flat_map(|(_, pieces)| pieces).filter(|piece| target.partitions.contains(&piece.partition)) {
             reads.add_piece(target.group, spec, piece);
@@ -300,10 +327,9 @@ impl ExecutionPlan for ScatterExec {
             output: u32::try_from(partition).unwrap_or(u32::MAX),
             settings: statement.settings.to_bytes().into(),
         };
-        let leader = statement.directory.leader(target.group).map_err(raise)?;
-        let stream = futures::stream::once(async move { leader.fragment(request).await.map_err(raise) })
-            .map_ok(|batches| batches.map_err(raise))
-            .try_flatten();
+        let (requests, directory, group) = (Arc::clone(&self.requests), Arc::clone(&statement.directory), target.group);
+        let opened = async move { requests.fragment(directory.as_ref(), group, request).await };
+        let stream = futures::stream::once(opened).try_flatten().map_err(raise);
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream.boxed())))
     }
 }

@@ -86,17 +86,17 @@ impl Replica {
     }
 
     /// Takes one step towards these voters: adds the missing ones as learners, makes them the voters once they have caught up, and removes all
-    /// others. It never removes itself, but must hand over first. Returns whether it has changed anything.
-    pub async fn step_towards(&self, wanted: &BTreeMap<ReplicaId, Peer>) -> Result<bool, Report> {
-        let Some(change) = self.next_change(wanted) else { return Ok(false) };
+    /// others but the `readers`, which stay learners. It never removes itself, but must hand over first. Returns whether it has changed anything.
+    pub async fn step_towards(&self, wanted: &BTreeMap<ReplicaId, Peer>, readers: &BTreeMap<ReplicaId, Peer>) -> Result<bool, Report> {
+        let Some(change) = self.next_change(wanted, readers) else { return Ok(false) };
         tracing::info!(replica = %self.key, %change, "the membership changes");
         Box::pin(self.raft.change_membership(change, false)).await.map(|_| true).map_err(failure)
     }
 
-    fn next_change(&self, wanted: &BTreeMap<ReplicaId, Peer>) -> Option<ChangeMembers<u64, Peer>> {
+    fn next_change(&self, wanted: &BTreeMap<ReplicaId, Peer>, readers: &BTreeMap<ReplicaId, Peer>) -> Option<ChangeMembers<u64, Peer>> {
         let (membership, statuses) = (self.metrics(|now| now.membership_config.membership().clone()), self.member_statuses());
         let status = |id: u64| statuses.iter().find(|status| status.replica.id.0 == id);
-        let peers = || wanted.iter().filter(|(_, peer)| !peer.address.is_empty()).map(|(id, peer)| (id.0, peer.clone()));
+        let peers = || wanted.iter().chain(readers).filter(|(_, peer)| !peer.address.is_empty()).map(|(id, peer)| (id.0, peer.clone()));
         let missing: BTreeMap<u64, Peer> = peers().filter(|(id, _)| membership.get_node(id).is_none()).collect();
         if !missing.is_empty() {
             return Some(ChangeMembers::AddNodes(missing));
@@ -114,8 +114,28 @@ impl Replica {
         {
             return Some(ChangeMembers::ReplaceAllVoters(voters));
         }
-        let unwanted: BTreeSet<u64> = membership.learner_ids().filter(|id| !voters.contains(id)).collect();
+        let unwanted: BTreeSet<u64> =
+            membership.learner_ids().filter(|id| !voters.contains(id) && !readers.contains_key(&ReplicaId(*id))).collect();
         (!unwanted.is_empty()).then_some(ChangeMembers::RemoveNodes(unwanted))
+    }
+
+    /// Sends its address to the others while the membership has another one.
+    pub(super) async fn announce_address(&self) {
+        let (membership, own) = (self.metrics(|now| now.membership_config.clone()), self.key.id.0);
+        if membership.membership().get_node(&own).is_some_and(|known| *known != self.peer) {
+            let message = &Message::Moved(own, self.peer.clone());
+            let others = membership.nodes().filter(|(id, _)| **id != own);
+            futures::future::join_all(others.map(|(id, peer)| self.links.send::<bool>(*id, peer, message, 2 * HANDOVER_WAIT))).await;
+        }
+    }
+
+    /// Takes a member's new address, and answers so, if it does not answer at the known one. A copy of its directory must not take its place.
+    pub(super) async fn note_moved(&self, id: u64, peer: Peer) -> bool {
+        let known = self.metrics(|now| now.membership_config.membership().get_node(&id).cloned());
+        let Some(known) = known.filter(|known| known.worker == peer.worker && !peer.address.is_empty()) else { return false };
+        let is_gone = self.links.send::<bool>(id, &known, &Message::MayLead, HANDOVER_WAIT).await.is_err();
+        self.links.moved.lock().extend(is_gone.then_some((peer.worker, peer.address)));
+        is_gone
     }
 
     /// The first of these replicas that is a voter, has caught up, and says that it would lead.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::calls::{CatalogCall, WorkerCall};
 use crate::coordinator_api::{Notified, SessionEnd};
-use crate::host_api::{Addressee, CatalogContext, ReplicaMessage};
+use crate::host_api::{Addressee, CatalogContext, PeerCall, ReplicaMessage};
 use crate::worker_api::{Answer, FragmentPlan, FragmentRequest, ReadContext};
 
 /// A request with one answer.
@@ -18,6 +18,7 @@ pub(crate) enum Call {
     Replicas(WorkerId),
     Deliver(ReplicaMessage),
     Coordinator { to: String, call: CoordinatorCall },
+    Peer(PeerCall),
 }
 
 impl Call {
@@ -47,6 +48,7 @@ pub(crate) enum CoordinatorCall {
     EndSession(i32, SessionEnd),
     AdvisoryLocks,
     Cancel(i32, i32),
+    Statements,
 }
 
 /// [`FragmentRequest`] with a plan that can be sent.

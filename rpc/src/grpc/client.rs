@@ -13,13 +13,13 @@ use tokio::net::TcpStream;
 
 use crate::calls::{CatalogCall, CatalogReply, WorkerCall, WorkerReply};
 use crate::catalog_api::UpdateStream;
-use crate::coordinator_api::{CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock};
+use crate::coordinator_api::{CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock, StatementInfo};
 use crate::error::RpcError;
 use crate::grpc::calls::{Call, CoordinatorCall, EncodedFragment, StreamCall};
 use crate::grpc::connection::{Connection, Lane, Peer};
 use crate::grpc::envelope::Envelope;
 use crate::grpc::{BULK_BYTES, CONNECT_TIMEOUT, Membership, batches};
-use crate::host_api::{Addressee, CatalogContext, HostApi, LeaderReply, ReplicaMessage, ReplicaStatus, Transport};
+use crate::host_api::{Addressee, CatalogContext, HostApi, LeaderReply, PeerCall, ReplicaMessage, ReplicaStatus, Rumour, Transport};
 use crate::worker_api::{Answer, BatchStream, FragmentRequest};
 
 /// Connections to addresses that nobody uses are closed once there are this many.
@@ -107,6 +107,10 @@ impl HostApi for HostClient {
         let lane = if message.body.len() > BULK_BYTES { Lane::Bulk } else { Lane::Raft };
         self.0.call(Peer::Host, lane, &Call::Deliver(message)).await
     }
+
+    async fn peer(&self, call: PeerCall) -> Answer<Vec<Rumour>> {
+        self.0.call(Peer::Host, Lane::Raft, &Call::Peer(call)).await
+    }
 }
 
 /// A coordinator at the other end of a connection.
@@ -170,5 +174,9 @@ impl CoordinatorApi for CoordinatorClient {
 
     async fn cancel(&self, pid: i32, secret: i32) -> Answer<()> {
         self.call(CoordinatorCall::Cancel(pid, secret)).await
+    }
+
+    async fn statements(&self) -> Answer<Vec<StatementInfo>> {
+        self.call(CoordinatorCall::Statements).await
     }
 }

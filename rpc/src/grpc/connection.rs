@@ -63,6 +63,8 @@ impl Connection {
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true)
+            // An answer to a request that was dropped counts as such an error, and hedges drop many.
+            .http2_max_local_error_reset_streams(None)
             .initial_connection_window_size(CONNECTION_WINDOW);
         let lane = |window: u32| {
             Arc::new(Multiplexer::new(endpoint.clone().initial_stream_window_size(window).connect_lazy(), membership.clone()))

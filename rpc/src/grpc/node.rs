@@ -83,6 +83,7 @@ impl Node {
                 Call::AwaitLeader(group) => answered(self.host("a worker")?.await_leader(group).await),
                 Call::Replicas(worker) => answered(self.host("a worker")?.replicas(worker).await),
                 Call::Deliver(message) => answered(self.host("a worker")?.deliver(message).await),
+                Call::Peer(call) => answered(self.host("a worker")?.peer(call).await),
                 Call::Coordinator { to, call } => call_coordinator(self.coordinator(&to)?, call).await,
             })
         };
@@ -131,6 +132,7 @@ async fn call_coordinator(coordinator: &dyn CoordinatorApi, call: CoordinatorCal
         CoordinatorCall::Notify(from, notified) => answered(coordinator.notify(from, notified).await),
         CoordinatorCall::EndSession(pid, end) => answered(coordinator.end_session(pid, end).await),
         CoordinatorCall::AdvisoryLocks => answered(coordinator.advisory_locks().await),
+        CoordinatorCall::Statements => answered(coordinator.statements().await),
         CoordinatorCall::Cancel(pid, secret) => answered(coordinator.cancel(pid, secret).await),
     }
 }

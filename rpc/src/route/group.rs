@@ -1,26 +1,29 @@
 //! The route to a group: to its leader, or for reads that allow it, to its nearest replica.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use common::error::Report;
-use common::ids::GroupId;
+use common::ids::{GroupId, Timestamp};
 use common::sqlstate::SqlState;
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use tokio::time::Instant;
 
 use super::attempts::{Effect, Failure};
 use super::leaders::{Leaders, Member, Target};
 use crate::calls::{Caller, Fragments, WorkerCall, WorkerReply};
 use crate::error::{NOT_LEADER, RpcError, is_lost_answer};
-use crate::host_api::{Addressee, Transport};
+use crate::host_api::{Addressee, PeerCall, Transport};
 use crate::worker_api::{Answer, BatchStream, FragmentRequest};
 
 /// How long a follower may take to answer before the next replica is asked.
 const FOLLOWER_PATIENCE: Duration = Duration::from_millis(250);
 /// How long one that has taken longer is left out; then one read tries it again.
 const FOLLOWER_AVOIDED: Duration = Duration::from_secs(5);
+/// Between the attempts of a hedge.
+const CLOSE_PAUSES_MS: [u64; 11] = [1, 1, 1, 2, 4, 8, 16, 32, 64, 64, 128];
 
 /// The route to a group.
 #[derive(Debug)]
@@ -28,12 +31,14 @@ pub struct GroupRoute {
     leaders: Arc<Leaders>,
     /// This node's zone.
     zone: String,
+    /// Counts the reads that any replica may answer, so that those which are equally near take turns.
+    turn: AtomicUsize,
 }
 
 impl GroupRoute {
     /// A route without members, from a node in that zone.
     pub fn new(group: GroupId, transport: Arc<dyn Transport>, zone: String) -> Self {
-        Self { leaders: Arc::new(Leaders::new(group, transport)), zone }
+        Self { leaders: Arc::new(Leaders::new(group, transport)), zone, turn: AtomicUsize::new(0) }
     }
 
     /// These are the replicas now.
@@ -51,9 +56,7 @@ impl GroupRoute {
         if !self.leaders.is_replicated() {
             return None;
         }
-        let mut targets = self.leaders.targets();
-        targets.sort_by_key(|target| (!target.is_local, target.member.zone != self.zone));
-        for target in targets {
+        for target in self.by_distance() {
             if !may_try(&target) {
                 continue;
             }
@@ -64,6 +67,26 @@ impl GroupRoute {
             }
         }
         None
+    }
+
+    fn by_distance(&self) -> Vec<Arc<Target>> {
+        let mut targets = self.leaders.targets();
+        let first = self.turn.fetch_add(1, Ordering::Relaxed).checked_rem(targets.len()).unwrap_or(0);
+        targets.rotate_left(first);
+        targets.sort_by_key(|target| (!target.is_local, target.member.zone != self.zone));
+        targets
+    }
+
+    /// Whether the group has a follower.
+    pub(crate) fn has_follower(&self) -> bool {
+        self.leaders.targets().len() > 1
+    }
+
+    /// The nearest follower.
+    pub(crate) fn follower(&self) -> Option<Follower> {
+        let leader = self.leaders.leader()?;
+        let target = self.by_distance().into_iter().find(|target| !target.is(&leader))?;
+        Some(Follower { leaders: Arc::clone(&self.leaders), addressee: self.addressee(&target), leader, target })
     }
 
     fn addressee(&self, target: &Target) -> Addressee {
@@ -118,6 +141,48 @@ impl Fragments for GroupRoute {
     }
 }
 
+/// A follower that serves a snapshot which it may not have yet.
+pub(crate) struct Follower {
+    leaders: Arc<Leaders>,
+    leader: Arc<Target>,
+    target: Arc<Target>,
+    addressee: Addressee,
+}
+
+impl Follower {
+    /// Asks the leader to close the snapshot, and tries until the follower has it. Without the leader's help it comes with the next announcement.
+    async fn once_closed<T, F: Future<Output = Answer<T>>>(&self, at: Option<Timestamp>, attempt: impl Fn() -> F) -> Answer<T> {
+        let at = at.ok_or(RpcError::NotServed("leader"))?;
+        let closing = self.leader.host.peer(PeerCall::Close { group: self.addressee.group, at }).then(|_| std::future::pending());
+        let attempts = async {
+            let mut pauses = CLOSE_PAUSES_MS.into_iter();
+            loop {
+                match (attempt().await, pauses.next()) {
+                    (Err(error), Some(pause)) if error.sqlstate == NOT_LEADER => tokio::time::sleep(Duration::from_millis(pause)).await,
+                    (answer, _) => return answer,
+                }
+            }
+        };
+        tokio::select! { biased; answer = closing => answer, answer = attempts => answer }
+    }
+}
+
+#[async_trait]
+impl Caller<WorkerCall, WorkerReply> for Follower {
+    async fn call(&self, call: WorkerCall) -> Answer<WorkerReply> {
+        self.once_closed(call.follower_snapshot(), || self.target.host.call(self.addressee, call.clone())).await
+    }
+}
+
+#[async_trait]
+impl Fragments for Follower {
+    async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream> {
+        let (at, leaders) = (request.context.follower_snapshot(), Arc::clone(&self.leaders));
+        let batches = self.once_closed(at, || self.target.host.fragment(self.addressee, request.clone())).await?;
+        Ok(batches.map(move |batch| batch.map_err(|error| failover(&leaders, Failure::Attempt(error)))).boxed())
+    }
+}
+
 /// Whether a replica gets a follower read now.
 fn may_try(target: &Target) -> bool {
     let mut avoided_until = target.avoided_until.lock();
@@ -142,6 +207,7 @@ fn effect_of(call: &WorkerCall) -> Effect {
         | WorkerCall::HeldLocks { .. }
         | WorkerCall::IndexFresh { .. }
         | WorkerCall::IndexLag { .. }
+        | WorkerCall::Upkeep { .. }
         | WorkerCall::Sizes { .. } => Effect::None,
         _ => Effect::Idempotent,
     }

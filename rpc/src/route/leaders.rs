@@ -1,7 +1,7 @@
 //! Finds the leader among the replicas of one group.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -72,6 +72,14 @@ pub(super) struct Found {
     reached: usize,
     /// The errors of others.
     errors: Vec<String>,
+}
+
+/// How often this process has found that a group or the catalog has another leader.
+static LEADER_CHANGES: AtomicU64 = AtomicU64::new(0);
+
+/// A number that changes whenever this process finds that a leader has.
+pub fn leader_changes() -> u64 {
+    LEADER_CHANGES.load(Ordering::Relaxed)
 }
 
 /// The replicas of one group, and which of them led last.
@@ -152,6 +160,7 @@ impl Leaders {
     fn set_leader(&self, new: Option<Arc<Target>>) {
         self.leader.send_if_modified(|leader| {
             let is_same = leader.as_ref().zip(new.as_ref()).is_some_and(|(old, new)| old.is(new));
+            LEADER_CHANGES.fetch_add(u64::from(!is_same && new.is_some()), Ordering::Relaxed);
             *leader = new;
             !is_same
         });

@@ -16,12 +16,13 @@ use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timesta
 use common::sqlstate::SqlState;
 use futures::{Stream, StreamExt, stream};
 use rpc::catalog_api::{CatalogApi, CatalogUpdate, Heartbeat, RegisterRequest, Registration, SequenceAnswer, SequenceCall, UpdateStream};
-use rpc::coordinator_api::{ActivityState, CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock};
+use rpc::coordinator_api::{ActivityState, CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock, StatementInfo};
 use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::host_api::Members;
 use rpc::identity::{CatalogPosition, ClusterId, RunId};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockOwner, LockTarget, LockWait, LockWaiter, WaitTicket};
 use rpc::reads::{ReadRequest, ReadResponse};
+use rpc::upkeep_api::{UpkeepReply, UpkeepRequest};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentPlan, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag,
     LockRequest, LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse,
@@ -304,6 +305,10 @@ impl WorkerApi for FakeWorker {
         Ok(vec![index_lag()])
     }
 
+    async fn upkeep(&self, _: UpkeepRequest) -> Answer<UpkeepReply> {
+        Ok(UpkeepReply::Done)
+    }
+
     async fn handover(&self, _: HandoverRequest) -> Answer<HandoverReply> {
         Ok(HandoverReply::Done)
     }
@@ -446,6 +451,10 @@ impl CoordinatorApi for FakeCoordinator {
         Ok(pid == 7 && end == SessionEnd::Connection)
     }
 
+    async fn statements(&self) -> Answer<Vec<StatementInfo>> {
+        Ok(Vec::new())
+    }
+
     async fn advisory_locks(&self) -> Answer<Vec<SessionLock>> {
         Ok(vec![SessionLock { session: 7, key: AdvisoryKey::One(Oid(5), 1), mode: LockMode::Share }])
     }
@@ -474,5 +483,6 @@ pub(crate) fn session() -> SessionInfo {
         state_micros: 3,
         tls: None,
         exported_snapshots: vec!["snapshot".to_owned()],
+        index_build: None,
     }
 }

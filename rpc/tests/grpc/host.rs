@@ -10,7 +10,7 @@ use rpc::calls::{ByValue, CatalogCall, CatalogReply, WorkerCall, WorkerReply};
 use rpc::catalog_api::{CatalogApi, UpdateStream};
 use rpc::error::RpcError;
 use rpc::grpc::{GrpcTransport, Membership};
-use rpc::host_api::{Addressee, CatalogContext, HostApi, LeaderReply, ReplicaMessage, ReplicaStatus};
+use rpc::host_api::{Addressee, CatalogContext, HostApi, LeaderReply, PeerCall, ReplicaMessage, ReplicaStatus, Rumour};
 use rpc::route::{CatalogRoute, GroupRoute, Member};
 use rpc::worker_api::{Answer, BatchStream, FragmentRequest, WorkerApi};
 
@@ -84,6 +84,10 @@ impl HostApi for FakeHost {
     async fn replicas(&self, worker: WorkerId) -> Answer<Vec<ReplicaStatus>> {
         let (group, replica) = (GroupId::founded_by(worker), ReplicaId(worker.0.into()));
         Ok(vec![ReplicaStatus { group, replica, is_leader: true, has_data: true, closed: None, members: Vec::new(), problem: None }])
+    }
+
+    async fn peer(&self, _: PeerCall) -> Answer<Vec<Rumour>> {
+        Ok(Vec::new())
     }
 
     async fn deliver(&self, message: ReplicaMessage) -> Answer<Bytes> {

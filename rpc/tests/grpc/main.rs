@@ -23,6 +23,7 @@ use common::ids::{
 use common::sqlstate::SqlState;
 use fakes::{FakeCatalog, FakeCoordinator, FakeWorker, batch, failure, lock_waiter};
 use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use host::{FakeHost, catalog_client, worker_client};
 use rpc::calls::ByValue;
 use rpc::catalog_api::{CatalogApi, CatalogRole, Heartbeat, RegisterRequest, SequenceCall};
@@ -399,6 +400,22 @@ async fn a_slow_reader_holds_the_sender_and_nobody_else() {
     drop(held);
     timeout(SOON, worker.wait_for_dropped(40)).await.expect("dropping the reader drops the sender");
     node.stop().await;
+}
+
+#[tokio::test]
+async fn late_answers_to_dropped_fragments_leave_the_connection_open() {
+    let node = Node::start(Some(Arc::default()), None).await;
+    let client = node.worker();
+    let mut kept = client.fragment(scan("endless")).await.unwrap();
+    for _ in 0..40 {
+        let mut calls: FuturesUnordered<_> = (0..200).map(|_| client.fragment(scan("no columns"))).collect();
+        // The other answers are on their way.
+        assert!(calls.next().await.unwrap().is_ok());
+    }
+    // More than was buffered.
+    for _ in 0..1_000 {
+        kept.next().await.unwrap().unwrap();
+    }
 }
 
 #[tokio::test]

@@ -229,7 +229,8 @@ async fn seeds_that_are_no_replicas_lead_to_the_catalog() {
 
 #[tokio::test]
 async fn follower_reads_go_to_the_nearest_replica_that_answers() {
-    for (local, silent, called) in [(C, "", "ccc"), (None, "", "bbb"), (C, "c", "cbbb"), (None, "b", "baaa")] {
+    // The caller is in the zone of b. The other two are equally far, and take turns.
+    for (local, silent, called) in [(C, "", "ccc"), (None, "", "bbb"), (C, "c", "cbbb"), (None, "b", "bacc")] {
         let script = Script::new(&[]);
         script.state.lock().local = local;
         script.state.lock().silent.push_str(silent);

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use rpc::calls::{ByValue, CatalogCall, CatalogReply, WorkerCall, WorkerReply};
 use rpc::catalog_api::{CatalogApi, UpdateStream};
 use rpc::error::RpcError;
-use rpc::host_api::{Addressee, CatalogContext, HostApi, LeaderReply, ReplicaMessage, ReplicaStatus, Transport};
+use rpc::host_api::{Addressee, CatalogContext, HostApi, LeaderReply, PeerCall, ReplicaMessage, ReplicaStatus, Rumour, Transport};
 use rpc::route::{CatalogRoute, GroupRoute, Member};
 use rpc::worker_api::{Answer, BatchStream, FragmentRequest};
 
@@ -172,6 +172,10 @@ impl HostApi for ScriptedHost {
 
     async fn replicas(&self, _: WorkerId) -> Answer<Vec<ReplicaStatus>> {
         Err(Report::internal("no route asks for this"))
+    }
+
+    async fn peer(&self, _: PeerCall) -> Answer<Vec<Rumour>> {
+        Ok(Vec::new())
     }
 
     async fn deliver(&self, _: ReplicaMessage) -> Answer<Bytes> {

@@ -138,6 +138,7 @@ impl Running<'_> {
         let Some(view) = stop.run_until_cancelled(joining).await else { return Ok(()) };
         let view = view.map_err(ServerError::part(cannot_open(settings.kind)))?;
         data.set_complete()?;
+        host.start_gossip();
         let failed = async {
             tokio::select! {
                 reason = view.cache.failed() => reason,

@@ -165,6 +165,28 @@ pub(crate) fn parse(text: &str, definition: &RowDefinition, settings: &FormatSet
     of_values(definition, values)
 }
 
+/// The texts of a row's columns, however many they are; `None` if it is malformed.
+pub fn fields(text: &str) -> Option<Vec<Option<String>>> {
+    let (mut rest, mut fields) = (text.trim().strip_prefix('(')?, Vec::new());
+    loop {
+        let (field, tail) = column(rest)?;
+        fields.push((tail.len() < rest.len()).then_some(field));
+        match tail.strip_prefix(',') {
+            Some(tail) => rest = tail,
+            None => return (tail == ")").then_some(fields),
+        }
+    }
+}
+
+/// A row of columns with these texts.
+pub fn of_fields(fields: &[Option<String>]) -> String {
+    let field = |text: &Option<String>| match text {
+        Some(text) if needs_quotes(text.as_bytes()) => format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\"\"")),
+        text => text.clone().unwrap_or_default(),
+    };
+    format!("({})", fields.iter().map(field).collect::<Vec<_>>().join(","))
+}
+
 /// One column's text, and what follows; `None` when the text ends in it.
 fn column(text: &str) -> Option<(String, &str)> {
     let (mut out, mut quoted) = (String::new(), false);

@@ -46,7 +46,9 @@ impl Core {
                 let Some(copier) = slot.take() else { return Ok(HandoverReply::Lost) };
                 let (copier, round) = self.copy_round(copier, bytes_max as usize).await?;
                 *slot = Some(copier);
-                Ok(HandoverReply::Copied { bytes: round.scanned as u64, is_caught_up: round.is_complete && round.bytes < CAUGHT_UP_BYTES })
+                let (is_caught_up, has_clients) =
+                    (round.is_complete && round.bytes < CAUGHT_UP_BYTES, self.activity.is_busy(self.clock.monotonic()));
+                Ok(HandoverReply::Copied { bytes: round.scanned as u64, is_caught_up, has_clients })
             }
             HandoverRequest::Seal { handover, attempt, patience_ms, evicts } => {
                 let mut slot = self.copies.slot(handover).lock_owned().await;
@@ -186,7 +188,7 @@ impl Core {
     }
 
     /// The transactions that hold something in these partitions. What a prepared one of an earlier term holds is not known.
-    fn users(&self, partitions: &[PartitionId]) -> Vec<TransactionId> {
+    pub(crate) fn users(&self, partitions: &[PartitionId]) -> Vec<TransactionId> {
         let all = self.participants.all().into_iter();
         all.filter(|user| user.is_recovered() || partitions.iter().any(|id| user.uses(*id))).map(|user| user.id).collect()
     }

@@ -29,7 +29,7 @@ const SAMPLE_KEYS: usize = 128;
 
 impl Core {
     /// Appends what `work` finds for the newest state, with the floor and a seal; answers whether it has found anything.
-    async fn append_fenced(
+    pub(crate) async fn append_fenced(
         self: &Arc<Self>,
         version: CatalogVersion,
         seal: Option<&Seal>,

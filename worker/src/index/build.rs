@@ -25,7 +25,7 @@ use crate::index::entries::{Entry, EntryMaker, table_key};
 use crate::locks::{Held, LockKey};
 
 /// How long transactions from before the index may take to end.
-const OLD_WRITERS_LIMIT: Duration = Duration::from_secs(600);
+pub(crate) const OLD_WRITERS_LIMIT: Duration = Duration::from_secs(600);
 /// Between attempts at a row that is locked, and how many there are: ten minutes.
 const LOCKED_PAUSE: Duration = Duration::from_millis(20);
 const LOCKED_ATTEMPTS: u32 = 30_000;

@@ -40,6 +40,8 @@ pub(crate) struct Entry {
 pub(crate) struct EntryMaker {
     pub(crate) oid: Oid,
     pub(crate) storage: RelationId,
+    /// A duplicate is for the original table to refuse.
+    pub(crate) is_of_mirror: bool,
     key: KeySchema,
     local: bool,
     indexed: IndexedValues,
@@ -96,7 +98,8 @@ impl EntryMaker {
         let missing = table.missing_values();
         let has_tokens = |at: &usize| searched_type(table, &index.columns[*at]).is_some();
         let searched = is_inverted(index).then(|| (0..index.columns.len()).filter(has_tokens).collect());
-        Ok(Self { oid: index.oid, storage: index.storage, key, local, indexed, searched, include, value_types, row_types, missing, read })
+        let (oid, storage, is_of_mirror) = (index.oid, index.storage, table.is_mirror());
+        Ok(Self { oid, storage, is_of_mirror, key, local, indexed, searched, include, value_types, row_types, missing, read })
     }
 
     /// The entry of a stored row; `None` for a row that a partial index does not have.

@@ -44,7 +44,7 @@ impl Core {
         }
         let (now, mut progress) = (self.timestamp().await?, self.feeds.progress.subscribe());
         while !indexes.iter().all(|index| self.feeds.reached(*index).is_some_and(|reached| reached.watermark >= now)) {
-            self.feeds.hurry.notify_waiters();
+            indexes.iter().for_each(|index| self.feeds.hurry(*index));
             // The sender lives as long as this worker.
             _ = progress.changed().await;
         }

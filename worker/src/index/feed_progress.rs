@@ -3,6 +3,7 @@
 //! [`super::feed_source`] updates it.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use common::ids::{LogPosition, RelationId, Timestamp};
 use parking_lot::Mutex;
@@ -43,15 +44,20 @@ pub(crate) struct Feeds {
     pub(super) reached: Mutex<HashMap<RelationId, Reached>>,
     /// Signals that one has reached more.
     pub(super) progress: watch::Sender<()>,
-    /// Wakes those that are idle.
-    pub(super) hurry: Notify,
+    /// What ends the pause of each.
+    pub(super) wakers: Mutex<HashMap<RelationId, Arc<Notify>>>,
 }
 
 impl Feeds {
     /// For a log with segments of this size.
     pub(crate) fn new(segment_bytes: u64) -> Self {
-        let (kept, reached, progress, hurry) = Default::default();
-        Self { backlog_bytes_max: segment_bytes.saturating_mul(BACKLOG_SEGMENTS), kept, reached, progress, hurry }
+        let (kept, reached, progress, wakers) = Default::default();
+        Self { backlog_bytes_max: segment_bytes.saturating_mul(BACKLOG_SEGMENTS), kept, reached, progress, wakers }
+    }
+
+    /// Makes a feed take its next step at once.
+    pub(crate) fn hurry(&self, storage: RelationId) {
+        self.wakers.lock().get(&storage).inspect(|waker| waker.notify_one());
     }
 
     /// Whether the feed of an index follows the log from a durable position.

@@ -95,11 +95,6 @@ impl Sender {
         Ok(())
     }
 
-    /// Whether nothing is to be sent.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.receivers.values().all(|receiver| receiver.changes.is_empty())
-    }
-
     /// The watermark that all owners have.
     pub(crate) fn watermark(&self) -> Timestamp {
         self.receivers.values().map(|receiver| receiver.watermark).min().unwrap_or(Timestamp::MIN)
@@ -148,22 +143,20 @@ impl Sender {
 
     /// Sends what was added; with it, or alone, the receivers' new watermark.
     pub(crate) async fn send(&mut self, up_to: Option<Timestamp>) -> Result<()> {
-        let owners: Vec<GroupId> = self.receivers.keys().copied().collect();
-        for owner in owners {
-            let Some(receiver) = self.receivers.get_mut(&owner) else { continue };
-            let mut rest = std::mem::take(&mut receiver.changes);
-            let mut watermark = receiver.watermark;
+        let taken = self.receivers.iter_mut().map(|(owner, receiver)| (*owner, receiver.watermark, std::mem::take(&mut receiver.changes)));
+        let (taken, this): (Vec<_>, _) = (taken.collect(), &*self);
+        let sent = taken.into_iter().map(|(owner, mut watermark, mut rest)| async move {
             while !rest.is_empty() {
                 let message = cut(&mut rest);
-                watermark = self.deliver(owner, IndexFeedRequest { changes: message, ..self.request(watermark, watermark) }).await?;
+                watermark = this.deliver(owner, IndexFeedRequest { changes: message, ..this.request(watermark, watermark) }).await?;
             }
             if let Some(up_to) = up_to.filter(|up_to| *up_to > watermark) {
-                watermark = self.deliver(owner, self.request(watermark, up_to)).await?;
+                watermark = this.deliver(owner, this.request(watermark, up_to)).await?;
             }
-            if let Some(receiver) = self.receivers.get_mut(&owner) {
-                receiver.watermark = watermark;
-            }
-        }
+            Ok::<_, WorkerError>(watermark)
+        });
+        let watermarks = futures::future::try_join_all(sent).await?;
+        self.receivers.values_mut().zip(watermarks).for_each(|(receiver, watermark)| receiver.watermark = watermark);
         Ok(())
     }
 

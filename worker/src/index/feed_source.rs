@@ -47,8 +47,8 @@ use crate::index::feed_progress::{BACKLOG_SEGMENTS, Reached, Saved};
 use crate::index::feed_send::{Sender, Target};
 use crate::read::read;
 
-/// Between looks at the log when there is nothing to send.
-const IDLE: Duration = Duration::from_millis(20);
+/// From one look at the log to the next, unless a reader waits. Each costs the owners a sync, so writers gain from large batches.
+const PERIOD: Duration = Duration::from_millis(20);
 /// After a failure.
 const RETRY: Duration = Duration::from_millis(500);
 /// How long writers from before an index may take to end; then they are waited for again.
@@ -107,6 +107,7 @@ pub(crate) async fn supervise(core: Arc<Core>, stop: CancellationToken) {
         }
         let unwanted: Vec<_> = core.feeds.kept.lock().extract_if(.., |storage, _| !wanted.contains_key(storage)).collect();
         core.feeds.reached.lock().retain(|storage, _| wanted.contains_key(storage));
+        core.feeds.wakers.lock().retain(|storage, _| wanted.contains_key(storage));
         if !unwanted.is_empty() && !stop.is_cancelled() {
             hold(&core);
         }
@@ -159,19 +160,17 @@ impl Feed {
         };
         let saved = if saved.built { saved } else { self.build(saved, &mut sender).await? };
         let mut log = LogReader::new(saved.position, saved.snapshot.max(self.core.delivered(self.storage)));
-        let mut saved = saved;
+        let (mut saved, waker) = (saved, Arc::clone(self.core.feeds.wakers.lock().entry(self.storage).or_default()));
         loop {
-            let hurry = self.core.feeds.hurry.notified();
-            let was_idle = self.step(&mut log, &mut sender).await?;
+            let next = tokio::time::Instant::now() + PERIOD;
+            self.step(&mut log, &mut sender).await?;
             let position = log.restart_position();
             if position.0.saturating_sub(saved.position.0) >= SAVE_BYTES.min(self.core.feeds.backlog_bytes_max / BACKLOG_SEGMENTS) {
                 saved.position = position;
                 self.save(saved).await?;
                 hold(&self.core);
             }
-            if was_idle {
-                _ = tokio::time::timeout(IDLE, hurry).await;
-            }
+            _ = tokio::time::timeout_at(next, waker.notified()).await;
         }
     }
 
@@ -252,8 +251,8 @@ impl Feed {
         Ok(built)
     }
 
-    /// Reads the log to its end and sends what it says; answers whether that was nothing.
-    async fn step(&self, log: &mut LogReader, sender: &mut Sender) -> Result<bool> {
+    /// Reads the log to its end and sends what it says.
+    async fn step(&self, log: &mut LogReader, sender: &mut Sender) -> Result<()> {
         let core = &self.core;
         if !sender.is_open() {
             sender.open().await?;
@@ -269,7 +268,6 @@ impl Feed {
             core.pipeline.sync().await?;
         }
         let end = core.engine.log_end();
-        let mut was_idle = true;
         while log.position() < end {
             let frames = self.read_log(log.position()).await?;
             if frames.is_empty() {
@@ -282,12 +280,11 @@ impl Feed {
             for reread in rereads {
                 self.read_again(&reread, &target, sender).await?;
             }
-            was_idle &= sender.is_empty();
             sender.send(None).await?;
         }
         sender.send(Some(closing.min(log.below_votes()))).await?;
         self.note_reached(log, sender);
-        Ok(was_idle)
+        Ok(())
     }
 
     fn note_reached(&self, log: &LogReader, sender: &Sender) {

@@ -17,6 +17,9 @@ use bytes::Bytes;
 use catalog::objects::Index;
 use catalog::state::CatalogState;
 use common::ids::{CatalogVersion, GroupId, Oid, RelationId, ShardId, Timestamp};
+use futures::FutureExt;
+use futures::future::join_all;
+use rpc::upkeep_api::UpkeepRequest;
 use rpc::worker_api::IndexFeedRequest;
 use storage::{Change, Frame, Record};
 
@@ -183,7 +186,21 @@ impl Core {
                 let _moved = moved.changed().await;
             }
         };
+        let hurried = self.hurry_sources(index, at).then(|()| std::future::pending());
+        let fresh = async {
+            tokio::select! { biased; fresh = fresh => fresh, never = hurried => never }
+        };
         tokio::time::timeout(limit, fresh).await.unwrap_or(Ok(false))
+    }
+
+    /// Ends the pauses of the feeds that have not reached a timestamp. One that does not hear of it goes on by itself.
+    async fn hurry_sources(&self, index: Oid, at: Timestamp) {
+        let state = self.cache.current();
+        let Some(index) = state.index(index) else { return };
+        let (sources, storage) = (self.sources(&state, &index), index.storage);
+        let behind = sources.into_iter().filter(|source| self.mark(storage, *source).watermark < at);
+        join_all(behind.map(|(group, _)| async move { self.directory.leader(group)?.upkeep(UpkeepRequest::Hurry { storage }).await }))
+            .await;
     }
 
     /// The sources that feed this worker's part of an index: none, when it has no part.

@@ -20,6 +20,7 @@ use crate::core::{Core, OwnedPartition, is_local_index};
 use crate::error::Result;
 use crate::index::entries::{PARTITION_PREFIX, partition_prefix, with_prefix};
 use crate::read::{after, read};
+use crate::upkeep::activity::Touched;
 
 /// More keys, or a higher limit, than this are read away from the runtime's threads.
 const INLINE_ROWS: usize = 256;
@@ -43,9 +44,15 @@ pub(super) trait Reader: Send + 'static {
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::get`].
     pub(crate) async fn get(self: &Arc<Self>, request: GetRequest) -> Result<Vec<Option<FoundRow>>> {
+        let GetRequest { relation, partition, keys, .. } = &request;
+        self.activity.read(self.clock.as_ref(), (*relation, partition.id), keys.len(), |at| Touched::row(&keys[at], 0));
+        self.get_uncounted(request).await
+    }
+
+    /// The same without counting as load.
+    pub(crate) async fn get_uncounted(self: &Arc<Self>, request: GetRequest) -> Result<Vec<Option<FoundRow>>> {
         let GetRequest { context, relation, partition, keys } = request;
         self.admit_reads(&context, relation, partition).await?;
-        self.activity.count(self.clock.as_ref(), (relation, partition.id), keys.first().map_or(&[], |key| key), 0);
         let reader = self.run(relation, context.at, KeyReader::new(partition.shard, relation, context.own, keys)).await?;
         self.require_known(&context)?;
         Ok(reader.rows)
@@ -73,7 +80,8 @@ impl Core {
         }
         if prefix == 0 {
             self.clip(&mut request);
-            self.activity.count(self.clock.as_ref(), (request.relation, request.partition.id), &request.lo, 0);
+            let touched = |_| Touched::range(&request.lo, request.hi.as_ref());
+            self.activity.read(self.clock.as_ref(), (request.relation, request.partition.id), 1, touched);
         }
         let limit = usize::try_from(request.limit).unwrap_or(usize::MAX).min(RANGE_ROWS_MAX);
         let (relation, context) = (request.relation, request.context);

@@ -34,6 +34,7 @@ use crate::core::Core;
 use crate::error::{Result, WorkerError};
 use crate::index::entries::{partition_prefix, stored_key, with_prefix};
 use crate::read::{after, read};
+use crate::upkeep::activity::Touched;
 
 /// Rows of a batch.
 const BATCH_ROWS: usize = 8_192;
@@ -68,7 +69,7 @@ impl StorageScan {
     fn scan(&self, spec: &ScanSpec, pieces: &[ScanPiece], context: ReadContext, schema: &SchemaRef) -> Result<Scan> {
         let state = self.core.cache.current();
         let index = match spec.access {
-            AccessPath::Table => None,
+            AccessPath::Table | AccessPath::Copy { .. } => None,
             AccessPath::LocalIndex { storage, .. } => Some(storage),
         };
         let bounds = state.bounds(spec.storage);
@@ -80,6 +81,8 @@ impl StorageScan {
         for piece in pieces {
             self.core.check_scanned(&state, spec.storage, piece.partition, &context)?;
             let partition = piece.partition.id;
+            let touched = |_| if index.is_none() { Touched::range(&piece.lo, piece.hi.as_ref()) } else { Touched::default() };
+            self.core.activity.read(self.core.clock.as_ref(), (spec.storage, partition), 1, touched);
             let (lo, hi) = match index {
                 None => (piece.lo.clone(), piece.hi.clone()),
                 Some(_) => {
@@ -124,6 +127,16 @@ impl ScanSource for StorageScan {
     ) -> datafusion::error::Result<SendableRecordBatchStream> {
         let missing = || DataFusionError::Internal("a scan has fewer streams than its plan".into());
         let pieces = spec.streams.get(stream).ok_or_else(missing)?;
+        if let AccessPath::Copy { owner, is_known } = spec.access {
+            let context = ReadContext { is_known, ..context };
+            let whole = ScanSpec { access: AccessPath::Table, streams: vec![pieces.clone()], ..spec.clone() };
+            if owner == self.core.id {
+                return self.open(&whole, 0, context, schema, task);
+            }
+            let (fetch, scan) = (query::distributed::reference::fetch(&schema, context, task), (whole, Arc::clone(&schema)));
+            let batches = futures::stream::once(Arc::clone(&self.core).reference_rows(owner, scan, context, fetch)).try_flatten();
+            return Ok(Box::pin(RecordBatchStreamAdapter::new(schema, batches.map_err(query::errors::raise))));
+        }
         let order = spec.merge_order(&schema).filter(|_| pieces.len() > 1);
         let Some(order) = order else { return Ok(self.scan(spec, pieces, context, &schema).map_err(to_datafusion)?.stream(schema)) };
         let scans = pieces.iter().map(|piece| self.scan(spec, std::slice::from_ref(piece), context, &schema));

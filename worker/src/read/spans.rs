@@ -16,6 +16,7 @@ use crate::core::Core;
 use crate::error::Result;
 use crate::index::entries::{PARTITION_PREFIX, partition_prefix, stored_key, with_prefix};
 use crate::read::point::Reader;
+use crate::upkeep::activity::Touched;
 
 /// A request that may touch more rows and spans than this is read away from the runtime's threads.
 const INLINE_ROWS: usize = 2_048;
@@ -24,15 +25,19 @@ impl Core {
     /// See [`rpc::worker_api::WorkerApi::read`].
     pub(crate) async fn read_spans(self: &Arc<Self>, request: ReadRequest) -> Result<ReadResponse> {
         let (relation, context) = (request.relation, request.context);
-        let mut firsts: Vec<&Span> = request.lookups.iter().flatten().collect();
-        let (spans, index) = (firsts.len(), index_of(request.source));
-        firsts.sort_unstable_by_key(|span| span.partition.id);
-        firsts.dedup_by_key(|span| span.partition);
-        for span in firsts {
-            self.admit_reads(&context, relation, span.partition).await?;
-            if index.is_none() {
-                self.activity.count(self.clock.as_ref(), (relation, span.partition.id), &span.lo, 0);
-            }
+        let mut all: Vec<&Span> = request.lookups.iter().flatten().collect();
+        let (spans, index) = (all.len(), index_of(request.source));
+        all.sort_unstable_by_key(|span| span.partition.id);
+        let by_partition: Vec<_> = all.chunk_by(|left, right| left.partition == right.partition).collect();
+        for own in by_partition {
+            self.admit_reads(&context, relation, own[0].partition).await?;
+            let touched = |at: usize| match &own[at].end {
+                _ if index.is_some() => Touched::default(),
+                SpanEnd::Key => Touched::row(&own[at].lo, 0),
+                SpanEnd::Before(hi) => Touched::range(&own[at].lo, Some(hi)),
+                SpanEnd::Open => Touched::range(&own[at].lo, None),
+            };
+            self.activity.read(self.clock.as_ref(), (relation, own[0].partition.id), own.len(), touched);
         }
         let limited = request.limit.map_or(usize::MAX, |limit| (limit as usize).saturating_mul(request.lookups.len()));
         let is_short = spans + limited.min(request.rows_max as usize) <= INLINE_ROWS;

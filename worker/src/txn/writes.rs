@@ -20,6 +20,7 @@ use crate::index::entries::{Entry, EntryMaker, local_makers, table_key};
 use crate::locks::{Held, LockKey};
 use crate::sizes::SizeChange;
 use crate::txn::plan::Plan;
+use crate::upkeep::activity::{Touched, Use};
 
 /// More rows than this are planned away from the runtime's threads.
 const INLINE_ROWS: usize = 128;
@@ -91,9 +92,10 @@ pub(crate) async fn plan(
     held: &mut Held,
     wait: LockWait,
 ) -> Result<Planned> {
-    for (part, first) in parts.iter().filter_map(|part| Some((part, part.writes.first()?))) {
-        let bytes = part.writes.iter().map(|write| write.key.len() + write.row.as_ref().map_or(0, Bytes::len)).sum::<usize>();
-        core.activity.count(core.clock.as_ref(), (part.relation, part.partition.id), &first.key, bytes as u64);
+    for PartitionWrites { relation, partition, writes, .. } in &parts {
+        let used = Use { relation: *relation, partition: partition.id, keys: writes.len(), is_write: true };
+        let touched = |at: usize| Touched::row(&writes[at].key, writes[at].key.len() + writes[at].row.as_ref().map_or(0, Bytes::len));
+        core.activity.count(core.clock.as_ref(), used, touched);
     }
     let mut keys: Vec<(LockKey, LockMode)> =
         parts.iter().flat_map(|p| p.writes.iter().map(|w| (LockKey::row(p.relation, w.key.clone()), mode_of(w)))).collect();
@@ -306,7 +308,7 @@ impl Planner {
         old: Option<&[u8]>,
         new: Option<&[u8]>,
     ) -> Result<Option<WriteOutcome>> {
-        let row_key = &part.writes[at.1 as usize].key;
+        let (row_key, is_mirror) = (&part.writes[at.1 as usize].key, maker.is_of_mirror);
         let entry = |row: Option<&[u8]>| row.map(|row| maker.entry(part.partition.id, row_key, row)).transpose();
         let (old, new) = (entry(old)?.flatten(), entry(new)?.flatten());
         if old == new {
@@ -327,13 +329,14 @@ impl Planner {
             let place = (maker.storage, key);
             if let Some(other) = self.edits.get(&place)
                 && unique
+                && !is_mirror
                 && other.value.is_some()
                 && other.row != *row_key
             {
                 return Ok(Some(WriteOutcome::Duplicate { at, constraint: Some(maker.oid), existing: other.row.clone() }));
             }
             // Where the row's own entry stays, nobody else's can be.
-            if same_key {
+            if same_key || is_mirror {
                 self.removed.insert(place.clone());
             }
             self.edits.insert(place, edit(Some(value), unique));

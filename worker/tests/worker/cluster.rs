@@ -210,7 +210,8 @@ impl Cluster {
     /// A table (id int8 primary key, n int4, t text) of this many range partitions, at 0, 1000, 2000, …
     pub(crate) async fn table(&self, partitions: usize) -> TestTable {
         let (oid, storage) = (Oid(self.id().await), RelationId(self.id().await));
-        let key = KeySchema { columns: vec![KeyColumn::ascending(Scalar::Int8.into())], hash_columns: 0, hash_buckets: 0 };
+        let key =
+            KeySchema { columns: vec![KeyColumn::ascending(Scalar::Int8.into())], hash_columns: 0, hash_buckets: 0, salts: Vec::new() };
         let lowers: Vec<Bytes> = (0..partitions)
             .map(|p| if p == 0 { Bytes::new() } else { key.key(&[Datum::Int8(1_000 * p as i64)]).unwrap().into() })
             .collect();
@@ -256,6 +257,7 @@ impl Cluster {
             parents: Vec::new(),
             partition_key: None,
             partition_bound: None,
+            mirroring: None,
         };
         self.change(&[Change::CreateTable(table), Change::PutPartitionMap(map)]).await;
         TestTable { oid, storage, key }
@@ -264,7 +266,8 @@ impl Cluster {
     /// An index on column n, that includes t; a global one has partitions at 0 and 500.
     pub(crate) async fn index(&self, table: &TestTable, unique: bool, maintenance: Option<Maintenance>) -> Index {
         let (oid, storage) = (Oid(self.id().await), RelationId(self.id().await));
-        let key = KeySchema { columns: vec![KeyColumn::ascending(Scalar::Int4.into())], hash_columns: 0, hash_buckets: 0 };
+        let key =
+            KeySchema { columns: vec![KeyColumn::ascending(Scalar::Int4.into())], hash_columns: 0, hash_buckets: 0, salts: Vec::new() };
         let partitioning = Partitioning {
             method: PartitionMethod::Range,
             policy: PartitionPolicy::Fixed,
@@ -287,6 +290,7 @@ impl Cluster {
             options: Vec::new(),
             predicate: None,
             nulls_not_distinct: false,
+            damage: None,
             method: None,
         };
         let mut list = vec![Change::CreateIndex(index.clone())];

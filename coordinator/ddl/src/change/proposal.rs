@@ -7,7 +7,7 @@ use catalog::objects::{PartitionMap, Table};
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::error::Report;
-use common::ids::{CatalogVersion, Epoch, Oid};
+use common::ids::{CatalogVersion, Oid};
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
 
@@ -71,9 +71,7 @@ pub(crate) async fn redefine(
 pub(crate) fn with_next_epochs(state: &CatalogState, table: &Table) -> Result<PartitionMap, Report> {
     let map = state.partition_map(table.storage).ok_or_else(|| Report::internal("a table has no partition map"))?;
     let mut map = PartitionMap::clone(&map);
-    for partition in &mut map.partitions {
-        partition.epoch = Epoch(partition.epoch.0 + 1);
-    }
+    map.raise_epochs();
     Ok(map)
 }
 

@@ -14,7 +14,12 @@ use crate::change::proposal::{ATTEMPTS_MAX, too_many_attempts};
 
 /// A table that is to be changed, locked against all others until the end of the transaction.
 pub(crate) async fn locked(session: &mut SessionState, oid: Oid) -> Result<Arc<Table>, Report> {
-    let table = locked_in(session, oid, LockMode::AccessExclusive).await?;
+    locked_as(session, oid, LockMode::AccessExclusive).await
+}
+
+/// The same in any mode.
+pub(crate) async fn locked_as(session: &mut SessionState, oid: Oid, mode: LockMode) -> Result<Arc<Table>, Report> {
+    let table = locked_in(session, oid, mode).await?;
     table.ok_or_else(|| Report::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile"))
 }
 

@@ -8,7 +8,7 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use schema::names::folded;
 use schema::settings::parse_bool;
-use schema::storage_parameters::OF_POLICIES;
+use schema::storage_parameters::{OF_ENTRIES, OF_POLICIES, SWITCHES};
 use sqlparser::ast::{Expr, Ident};
 use syntax::rewrite::create_view::CHECK_OPTION;
 use syntax::statement::alter_table::{StorageHint, TableAction};
@@ -77,10 +77,14 @@ const PLACEMENT: [&str; 10] = [
 /// Checks a [`TableAction::Options`] or a [`TableAction::Storage`] of a table.
 pub(crate) fn check_table(state: &CatalogState, table: &Table, action: &TableAction) -> Result<(), Report> {
     match action {
-        TableAction::Options(options) => check_parameters(options, can_be_set, |name| {
-            let name = name.strip_prefix("toast.").unwrap_or(name);
-            OF_TABLES.contains(&name) || name.strip_prefix("autovacuum_").is_some_and(|rest| OF_AUTOVACUUM.contains(&rest))
-        }),
+        TableAction::Options(options) => check_parameters(
+            options,
+            |name| can_be_set(name) || SWITCHES.contains(&name),
+            |name| {
+                let name = name.strip_prefix("toast.").unwrap_or(name);
+                OF_TABLES.contains(&name) || name.strip_prefix("autovacuum_").is_some_and(|rest| OF_AUTOVACUUM.contains(&rest))
+            },
+        ),
         TableAction::Storage { column: Some(column), hint, .. } => column_index(table, &folded(column)).and_then(|_| check_column(hint)),
         TableAction::Storage { hint: StorageHint::Tablespace(name), .. } => check_tablespace(name),
         TableAction::Storage { hint: StorageHint::AccessMethod(name), .. } if folded(name) != "heap" => {
@@ -100,7 +104,9 @@ pub(crate) fn check_table(state: &CatalogState, table: &Table, action: &TableAct
 /// The same of an index.
 pub(crate) fn check_index(name: &str, action: &TableAction) -> Result<(), Report> {
     match action {
-        TableAction::Options(options) => check_parameters(options, |name| OF_POLICIES.contains(&name), |name| OF_INDEXES.contains(&name)),
+        TableAction::Options(options) => {
+            check_parameters(options, |name| OF_POLICIES.contains(&name) || OF_ENTRIES.contains(&name), |name| OF_INDEXES.contains(&name))
+        }
         TableAction::Storage { hint: StorageHint::Tablespace(name), .. } => check_tablespace(name),
         TableAction::Storage { hint: StorageHint::Statistics(target), .. } => check_statistics(*target),
         other => Err(unsupported_action(other, name, "indexes")),

@@ -10,7 +10,7 @@ use partition::hash::buckets_to_grow;
 use schema::storage_parameters::colocation::ColocationGroups;
 use schema::storage_parameters::{
     BUCKETS, COLOCATE_WITH, COLOCATION_GROUP, IndexShape, KEY_COLUMNS, MAINTENANCE, OF_INDEXES, OF_POLICIES, PARTITION_BY, PARTITIONS,
-    Parameter, SCOPE, SPLIT_AT, value,
+    Parameter, SCOPE, SPLIT_AT, SWITCHES, value,
 };
 use sqlparser::ast::{CreateTableOptions, Expr, Ident, ObjectName, SqlOption};
 use syntax::statement::partition_clause::{Method, PartitionClause};
@@ -70,7 +70,7 @@ pub(crate) fn partition_options<'a>(
             }
             COLOCATE_WITH => wish.colocate_with = Some(partner(value, around)?),
             PARTITION_BY | SPLIT_AT | COLOCATION_GROUP => {}
-            known if is_ignored(known) || OF_POLICIES.contains(&known) => {}
+            known if is_ignored(known) || OF_POLICIES.contains(&known) || SWITCHES.contains(&known) => {}
             other => {
                 let report = invalid(format!("unrecognized parameter \"{other}\""));
                 return Err(match clause {

@@ -130,6 +130,7 @@ impl<'a> TableBuilder<'a> {
             parents: Vec::new(),
             partition_key: None,
             partition_bound: None,
+            mirroring: None,
         };
         check_generated(&mut table.columns, |_| true, self.settings)?;
         let sequences = draft.sequences.iter().map(|owned| self.owned_sequence(&mut table, owned)).collect::<Result<_, _>>()?;
@@ -347,7 +348,7 @@ impl<'a> TableBuilder<'a> {
             };
             key_columns.push(KeyColumn { descending: column.descending, nulls_first: column.nulls_first, ..plain });
         }
-        let key = KeySchema { columns: key_columns.clone(), hash_columns: 0, hash_buckets: 0 };
+        let key = KeySchema { columns: key_columns.clone(), hash_columns: 0, hash_buckets: 0, salts: Vec::new() };
         let storage = self.ids.relation()?;
         let (scope, map) = if draft.local {
             (IndexScope::Local, None)
@@ -373,6 +374,7 @@ impl<'a> TableBuilder<'a> {
             predicate: draft.predicate,
             nulls_not_distinct: draft.nulls_not_distinct,
             method: draft.method,
+            damage: None,
         };
         Ok((index, map))
     }
@@ -404,7 +406,7 @@ impl<'a> TableBuilder<'a> {
             }
             None => (PartitionMethod::Hash, attnums.len()),
         };
-        let key = KeySchema { columns: columns.to_vec(), hash_columns: hashed, hash_buckets };
+        let key = KeySchema { columns: columns.to_vec(), hash_columns: hashed, hash_buckets, salts: Vec::new() };
         let lowers = match draft.clause {
             Some(clause) if method == PartitionMethod::Range => range_lowers(&key, &clause.columns, &clause.splits, self.settings)?,
             _ => hash_lowers(count),
@@ -506,7 +508,7 @@ pub(crate) fn ordered(ty: SqlType) -> Result<KeyColumn, Report> {
 /// A key over these columns, the first `hashed` of them hashed into `buckets`.
 pub(crate) fn key_schema(columns: &[Column], attnums: &[i16], hashed: usize, buckets: u32) -> Result<KeySchema, Report> {
     let columns: Result<Vec<KeyColumn>, Report> = attnums.iter().map(|a| key_column(columns, *a)).collect();
-    Ok(KeySchema { columns: columns?, hash_columns: hashed, hash_buckets: buckets })
+    Ok(KeySchema { columns: columns?, hash_columns: hashed, hash_buckets: buckets, salts: Vec::new() })
 }
 
 /// The same index over a table that has copies of the columns.

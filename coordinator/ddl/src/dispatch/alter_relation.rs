@@ -4,23 +4,26 @@
 use std::sync::Arc;
 
 use catalog::objects::Table;
+use catalog::rebalance::planning::require_protocol;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
+use rpc::worker_api::LockMode;
 use schema::names::{folded, split_name};
 use schema::storage_parameters::OF_POLICIES;
+use schema::storage_parameters::shown::is_temporary;
 use sqlparser::ast::{AlterColumnOperation, AlterTableOperation, TableConstraint};
 use syntax::rewrite::domain::domain_name;
 use syntax::statement::alter_table::{AlterTable, TableAction};
 use syntax::statement::object::ObjectKind;
 use syntax::statement::role::OwnedObject;
 
-use crate::change::table_locks::locked;
+use crate::change::table_locks::{locked, locked_as};
 use crate::change::transaction::refuse_pending;
 use crate::definition::ignored_options;
 use crate::dispatch::rename;
-use crate::index::partition_indexes;
+use crate::index::{partition_indexes, placement};
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::{key_constraint, skipped_relation, unsupported_action, wrong_kind};
 use crate::role::{owners, roles};
@@ -43,6 +46,19 @@ pub(super) async fn execute(session: &mut SessionState, alter: &AlterTable) -> R
         _ => change(session, alter).await?,
     }
     Ok(StatementResult::Command(format!("ALTER {}", kind.keyword())))
+}
+
+/// Whether the statement only makes rows or index entries again, and can do so while others write.
+pub(super) fn is_online(session: &SessionState, alter: &AlterTable) -> bool {
+    let around = DdlContext::of(session);
+    let is_shared = |table: Arc<Table>| !is_temporary(&around.state, &table) && require_protocol(&around.state).is_ok();
+    let is_shared = around.table(&alter.name).ok().flatten().map(is_shared);
+    match (alter.actions.as_slice(), is_shared) {
+        ([TableAction::PartitionBy { .. }], Some(is_shared)) => is_shared,
+        ([TableAction::Options(options)], Some(is_shared)) => is_shared && repartition::moves_rows(options),
+        ([TableAction::Options(options)], None) => placement::changes_entries(options),
+        _ => false,
+    }
 }
 
 /// Actions that relations have or have not by their kind.
@@ -91,10 +107,12 @@ async fn of_index(session: &mut SessionState, alter: &AlterTable, bare: &str) ->
             TableAction::Options(_) | TableAction::Storage { .. } => ignored_options::check_index(bare, action)?,
             other => return Err(unsupported_action(other, bare, "indexes")),
         }
-        if let TableAction::Options(options) = action
-            && options.iter().any(|(name, _)| OF_POLICIES.contains(&folded(name).as_str()))
-        {
-            let gone = || Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{bare}\" has no partitions of its own"));
+        let TableAction::Options(options) = action else { continue };
+        let gone = || Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{bare}\" has no partitions of its own"));
+        if placement::changes_entries(options) {
+            let index = around.index(&alter.name)?.ok_or_else(|| gone().with_detail("The table's rows are stored by this key."))?;
+            Box::pin(placement::change(session, &index, options)).await?;
+        } else if options.iter().any(|(name, _)| OF_POLICIES.contains(&folded(name).as_str())) {
             let found = around.index(&alter.name)?.ok_or_else(gone)?;
             locked(session, found.table).await?;
             let index = session.state().index(found.oid).ok_or_else(gone)?;
@@ -114,14 +132,16 @@ async fn of_table(session: &mut SessionState, alter: &AlterTable, table: &Arc<Ta
     if !actions.iter().all(renames) {
         refuse_pending(session, table, "ALTER TABLE")?;
     }
-    let table = locked(session, table.oid).await?;
+    let mode = if session.schema_changes.is_some() { LockMode::AccessExclusive } else { LockMode::ShareUpdateExclusive };
+    let oid = table.oid;
+    let table = locked_as(session, oid, mode).await?;
     for action in actions {
         if let TableAction::PartitionBy { clause, options } = action {
             return repartition::partition_by(session, &table, clause, options).await;
         }
         alter_children::action(session, table.oid, action, alter.only).await?;
         if let TableAction::Options(options) = action {
-            let table = locked(session, table.oid).await?;
+            let table = locked_as(session, oid, mode).await?;
             repartition::set(session, &table, options).await?;
         }
     }

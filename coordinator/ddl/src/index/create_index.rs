@@ -15,14 +15,15 @@ use common::ids::{CatalogVersion, GroupId, Oid, PartitionId};
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use executor::constraints::unique_keys::duplicated;
-use executor::locks::lock_rows::lock_rows;
+use executor::locks::lock_rows::try_lock_keys;
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use rpc::worker_api::{FoundRow, GetRequest, LockMode, LockWait, PartitionRef, Precondition, ReadAt, ReadContext};
+use rpc::worker_api::{FoundRow, GetRequest, LockMode, LockWait, LockedRow, PartitionRef, Precondition, ReadAt, ReadContext, WaitLimit};
 use schema::names::folded;
 use schema::operator_classes;
 use schema::storage_parameters::IndexShape;
-use schema::target_table::{SyncIndex, TargetTable};
+use schema::sync_index::SyncIndex;
+use schema::target_table::TargetTable;
 use schema::write_set::{RefusalKind, WriteSet};
 use sqlparser::ast::{CreateIndex, Expr, Ident, ObjectName};
 use syntax::ident::{is_only, without_only};
@@ -40,11 +41,13 @@ use crate::definition::table_builder::{IndexDraft, TableBuilder};
 use crate::expression::index_expression::{self, index_column_name};
 use crate::index::inverted::with_tokens;
 use crate::index::partition_indexes;
+use crate::index::progress::{self, Progress};
 use crate::index::transactional_build::{self, RowBatches};
 use crate::lookup::collation_names::refuse_loose_key;
 use crate::lookup::columns::folded_names;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::missing_relation;
+use txn::upkeep::owners;
 
 /// How long the owners of an asynchronous index are asked to wait at a time.
 const FRESH_WAIT_MS: u32 = 10_000;
@@ -134,7 +137,8 @@ async fn execute_locking(
         changes.push(Change::PutPartitionMap(with_next_epochs(&around.state, &table)?));
         let effects = session.connected.effects.count();
         if let Some(version) = propose(session, around.state.version(), &changes).await? {
-            if !is_built && let Err(error) = build(session, version, oid).await {
+            let command = if create.concurrently { "CREATE INDEX CONCURRENTLY" } else { "CREATE INDEX" };
+            if !is_built && let Err(error) = build(session, version, oid, command).await {
                 if session.state().index(oid).is_none() {
                     session.connected.effects.take_back_to(effects);
                 }
@@ -243,7 +247,8 @@ fn column_of(table: &Table, name: &str) -> Result<i16, Report> {
 }
 
 /// Makes the entries of a proposed index and lets readers use it; drops it when that fails.
-pub(crate) async fn build(session: &mut SessionState, version: CatalogVersion, index: Oid) -> Result<(), Report> {
+pub(crate) async fn build(session: &mut SessionState, version: CatalogVersion, index: Oid, command: &str) -> Result<(), Report> {
+    let _shown = session.state().index(index).map(|index| Progress::begin(session, &index, command));
     if session.schema_changes.is_some() {
         // A failure ends the transaction, and the index with it.
         own_entries(session, version, index).await?;
@@ -328,15 +333,18 @@ async fn entries(session: &mut SessionState, version: CatalogVersion, oid: Oid) 
     let state = session.state();
     let index = state.index(oid).ok_or_else(|| Report::internal("the new index has gone"))?;
     let table = state.table(index.table).ok_or_else(|| Report::internal("the table of the new index has gone"))?;
+    if session.schema_changes.is_none() && !index.is_asynchronous() {
+        // What they have inserted would be missed.
+        progress::advance(session, progress::WAITING, 0);
+        session.coordinator.await_users(&state, table.storage).await?;
+        progress::advance(session, progress::BUILDING, 0);
+    }
     match &index.scope {
         IndexScope::Local => {
-            let map = state.partition_map(table.storage).ok_or_else(|| Report::internal("a table has no partition map"))?;
-            let mut groups: Vec<_> = map.partitions.iter().map(|p| p.group).collect();
-            groups.sort_unstable();
-            groups.dedup();
-            for group in groups {
-                if session.coordinator.leader(group)?.build_index(version, oid).await?.is_err() {
-                    return Err(not_unique(session, &state, &table, &index).await);
+            for group in owners(&state, [table.storage]) {
+                match session.coordinator.leader(group)?.build_index(version, oid).await? {
+                    Ok(rows) => progress::advance(session, progress::BUILDING, rows),
+                    Err(_) => return Err(not_unique(session, &state, &table, &index).await),
                 }
             }
             Ok(())
@@ -379,23 +387,29 @@ async fn sync_entries(session: &mut SessionState, state: &CatalogState, table: &
         if rows.is_empty() {
             return Ok(());
         }
-        write_entries(session, state, &target, &entry, rows.into_iter().map(|(key, _)| key).collect()).await?;
+        progress::advance(session, progress::BUILDING, rows.len() as u64);
+        // A piece that waited for a lock while it held others could deadlock with a writer.
+        let (keys, wait) = (rows.into_iter().map(|(key, _)| key).collect(), session.lock_wait());
+        for key in write_entries(session, state, (&target, &entry), keys, wait.with_limit(WaitLimit::Skip)).await? {
+            write_entries(session, state, (&target, &entry), vec![key], wait).await?;
+        }
     }
 }
 
+/// Answers the keys of the rows that were skipped.
 async fn write_entries(
     session: &mut SessionState,
     state: &CatalogState,
-    target: &Arc<TargetTable>,
-    entry: &SyncIndex,
+    (target, entry): (&TargetTable, &SyncIndex),
     keys: Vec<bytes::Bytes>,
-) -> Result<(), Report> {
-    let wait = session.lock_wait();
+    wait: LockWait,
+) -> Result<Vec<bytes::Bytes>, Report> {
     let mut own = Transaction::begin(&session.coordinator).await?;
-    let rows = lock_rows(&mut own, target, keys.clone(), LockMode::ForUpdate, wait).await?;
-    let mut entries = Vec::with_capacity(keys.len());
+    let rows = try_lock_keys(&mut own, target.version, target.destination(), &keys, LockMode::ForShare, wait).await?;
+    let (mut entries, mut skipped) = (Vec::with_capacity(keys.len()), Vec::new());
     for (key, row) in keys.into_iter().zip(rows) {
-        let Some(row) = row else { continue };
+        skipped.extend(matches!(row, LockedRow::Skipped).then(|| key.clone()));
+        let Some(row) = row.found() else { continue };
         let stored = target.decode(&row.row)?;
         if let Some(entry) = entry.entry(&stored, &key)? {
             let precondition = entry.precondition();
@@ -411,8 +425,8 @@ async fn write_entries(
             _ => writes.add(entry.destination(), key, Some(value), precondition),
         }
     }
-    match own.commit(state.version(), &mut writes, wait).await? {
-        Committed::At(_) => Ok(()),
+    match own.commit(state.version(), &mut writes, session.lock_wait()).await? {
+        Committed::At(_) => Ok(skipped),
         Committed::Refused(refusal) if matches!(refusal.kind, RefusalKind::Duplicate { .. }) => {
             Err(not_unique(session, state, &target.table, &entry.index).await)
         }
@@ -455,11 +469,7 @@ async fn existing_entries(
 /// The feed builds the index by itself: wait until it has everything of now.
 async fn async_entries(session: &SessionState, state: &CatalogState, index: &Index) -> Result<(), Report> {
     let now = session.coordinator.timestamp().await?;
-    let map = state.partition_map(index.storage).ok_or_else(|| Report::internal("a global index has no partition map"))?;
-    let mut groups: Vec<_> = map.partitions.iter().map(|p| p.group).collect();
-    groups.sort_unstable();
-    groups.dedup();
-    for group in groups {
+    for group in owners(state, [index.storage]) {
         let mut attempts = 0;
         while !session.coordinator.leader(group)?.index_fresh(state.version(), index.oid, index.storage, now, FRESH_WAIT_MS).await? {
             attempts += 1;

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use catalog::objects::{Index, IndexState, Table};
+use catalog::objects::{Index, IndexState, PartitionMap, Table};
 use catalog::placement;
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
@@ -144,15 +144,21 @@ async fn rebuild_table(session: &mut SessionState, table: Oid, only: Option<Oid>
     let as_built = |index: &Arc<Index>| if index.has_entries() { Some(Index::clone(index)) } else { with_tokens(&state, &table, index) };
     let wanted: Vec<Index> = state.indexes_of(&table).filter(|index| is_wanted(index)).filter_map(as_built).collect();
     for index in wanted {
-        rebuild(session, &table, &index).await?;
+        let map = state.partition_map(index.storage);
+        rebuild(session, &table, (&index, map.as_deref()), if concurrently { "REINDEX CONCURRENTLY" } else { "REINDEX" }).await?;
     }
     Ok(())
 }
 
-async fn rebuild(session: &mut SessionState, table: &Table, old: &Index) -> Result<(), Report> {
+/// Makes the entries of an index again, as `old` defines it; a global one with the bounds of `map`.
+pub(super) async fn rebuild(
+    session: &mut SessionState,
+    table: &Table,
+    (old, map): (&Index, Option<&PartitionMap>),
+    command: &str,
+) -> Result<(), Report> {
     let state = session.state();
-    let map = state.partition_map(old.storage);
-    let mut ids = Ids::take(session, 2 + map.as_ref().map_or(0, |map| map.partitions.len())).await?;
+    let mut ids = Ids::take(session, 2 + map.map_or(0, |map| map.partitions.len())).await?;
     let (oid, storage) = (ids.oid()?, ids.relation()?);
     let mut name = generated_name(&old.name, "", "ccnew");
     if is_name_taken(&state, old.schema, &name) {
@@ -162,19 +168,22 @@ async fn rebuild(session: &mut SessionState, table: &Table, old: &Index) -> Resu
     if let Some(map) = map {
         // The same split points, on the workers that are up.
         let lowers: Vec<_> = map.partitions.iter().map(|partition| partition.lower.clone()).collect();
-        changes.push(Change::PutPartitionMap(placement::place(&state, storage, &lowers, ids.run(lowers.len())?)?));
+        let place = if lowers.len() == 1 && table.partitioning.is_unasked() { placement::place_at_home } else { placement::place };
+        changes.push(Change::PutPartitionMap(place(&state, storage, &lowers, ids.run(lowers.len())?)?));
     }
     changes.push(Change::PutPartitionMap(with_next_epochs(&state, table)?));
     propose_now(session, &changes).await?;
     let version = session.state().version();
-    build(session, version, oid).await?;
+    build(session, version, oid, command).await?;
     let state = session.state();
     let mut changes = vec![Change::DropIndex(oid), Change::PutPartitionMap(with_next_epochs(&state, table)?)];
     // DROP INDEX does not wait for the table's lock.
     if let Some(now) = state.index(old.oid) {
         let key = if now.has_entries() { now.key.clone() } else { old.key.clone() };
         let exchange = Change::ExchangeStorage { tables: (table.oid, table.oid), indexes: vec![(old.oid, oid)] };
-        changes.splice(0..0, [exchange, Change::AlterIndex(Index { storage, key, state: IndexState::Ready, ..Index::clone(&now) })]);
+        let (scope, options) = (old.scope.clone(), old.options.clone());
+        let built = Index { storage, key, scope, options, state: IndexState::Ready, ..Index::clone(&now) };
+        changes.splice(0..0, [exchange, Change::AlterIndex(built)]);
     }
     propose_now(session, &changes).await
 }

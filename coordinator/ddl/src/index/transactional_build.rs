@@ -9,7 +9,8 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use rpc::worker_api::{Precondition, RangeRequest, ReadAt};
-use schema::target_table::{SyncIndex, TargetTable};
+use schema::sync_index::SyncIndex;
+use schema::target_table::TargetTable;
 use schema::write_set::{Refusal, WriteSet};
 
 /// Rows that are read and written at a time.

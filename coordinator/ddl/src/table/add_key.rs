@@ -85,7 +85,7 @@ async fn add_indexed(session: &mut SessionState, table: Oid, unique: &UniqueDraf
         changes.extend(new.maps.into_iter().map(Change::PutPartitionMap));
         changes.push(Change::PutPartitionMap(epochs));
         if let Some(version) = propose(session, around.state.version(), &changes).await? {
-            build(session, version, oid).await?;
+            build(session, version, oid, "CREATE INDEX").await?;
             return if unique.timing.is_some() { refuse_duplicates(session, oid).await } else { Ok(()) };
         }
     }

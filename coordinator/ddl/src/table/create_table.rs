@@ -23,6 +23,7 @@ use crate::definition::draft::{self, TableDraft};
 use crate::definition::like;
 use crate::definition::partition_key::partition_key;
 use crate::definition::storage_parameters::{self, partition_options, table_parameters};
+use crate::definition::switches;
 use crate::definition::table_builder::{NewTable, TableBuilder};
 use crate::expression::stored_query::stored_query;
 use crate::lookup::columns::attnum;
@@ -114,8 +115,9 @@ async fn define(
         let NewTable { mut table, indexes, maps, sequences } = builder.define(draft, options.clone())?;
         // The changes that make indexes name them in the table.
         table.indexes.clear();
-        table.on_commit = on_commit;
-        table.of_type = of_type;
+        let partitions = maps.iter().find(|map| map.relation == table.storage).map_or(1, |map| map.partitions.len());
+        switches::settle(&around.state, &mut table, partitions)?;
+        (table.on_commit, table.of_type) = (on_commit, of_type);
         table.partition_key = partition_key(declared.as_ref(), &options, &table)?;
         let of_parent = ancestry.settle(&around, &mut table, &mut ids)?;
         table.materialized = match &materialized {

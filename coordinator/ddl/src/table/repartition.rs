@@ -1,7 +1,7 @@
 //! Another partitioning for a table that exists: PARTITION BY, and SET of `partitions`, `colocate_with` or a policy.
 //!
-//! A policy is only noted. All else [rewrites](super::rewrite) the table, so writers wait and readers go on. Unique keys that the new partitions cannot
-//! check by themselves get global indexes first, which the rewrite fills.
+//! A policy is only noted. All else makes the rows again: through a [mirror](super::mirror) while others go on, or inside a transaction block by a
+//! [rewrite](super::rewrite), for which writers wait. Unique keys that the new partitions cannot check by themselves get global indexes.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use executor::session::SessionState;
 use partition::hash::buckets_for;
 use schema::names::folded;
 use schema::storage_parameters::{
-    COLOCATE_WITH, COLOCATION_GROUP, IndexShape, OF_POLICIES, OF_TABLES, POLICY, Parameter, SCOPE, colocation, value,
+    COLOCATE_WITH, COLOCATION_GROUP, IndexShape, OF_POLICIES, OF_TABLES, POLICY, Parameter, SCOPE, SWITCHES, colocation, value,
 };
 use sqlparser::ast::{Expr, Ident};
 use syntax::statement::partition_clause::{Method, PartitionClause};
@@ -28,14 +28,17 @@ use crate::change::proposal::{propose_now, redefine};
 use crate::definition::partition_policy::{self, can_be_set};
 use crate::definition::split_points::{hash_lowers, partition_columns, range_lowers};
 use crate::definition::storage_parameters::{option_value, partition_options};
+use crate::definition::switches;
 use crate::definition::table_builder::{IndexDraft, PartitionOptions, TableBuilder, key_schema, sorted};
 use crate::lookup::context::DdlContext;
+use crate::table::mirror;
 use crate::table::rewrite::{Rewrite, rewrite_into};
 
 /// SET or RESET of parameters as they are parsed.
 pub(crate) type Options = [(Ident, Option<Expr>)];
 
-fn parameters(options: &Options) -> Vec<Parameter> {
+/// Those that are set.
+pub(crate) fn parameters(options: &Options) -> Vec<Parameter> {
     options.iter().filter_map(|(name, value)| Some((folded(name), option_value(value.as_ref()?)))).collect()
 }
 
@@ -50,20 +53,32 @@ fn with_policy(before: &[Parameter], options: &Options) -> Result<(Vec<Parameter
     partition_policy::given(&after).map(|policy| (after, policy))
 }
 
-/// Carries out those of the options that [`can_be_set`] names. The table is locked.
+/// Whether setting these options moves rows.
+pub(crate) fn moves_rows(options: &Options) -> bool {
+    parameters(options).iter().any(|(name, _)| can_be_set(name) && !OF_POLICIES.contains(&name.as_str()))
+}
+
+/// Sets or resets the switches among some options.
+fn set_switches(table: &mut Table, options: &Options) {
+    let is_switch = |name: &String| SWITCHES.contains(&name.as_str());
+    table.options.retain(|(name, _)| !(is_switch(name) && options.iter().any(|(given, _)| folded(given) == *name)));
+    table.options.extend(parameters(options).into_iter().filter(|(name, _)| is_switch(name)));
+}
+
+/// Carries out the switches, and those of the options that [`can_be_set`] names. The table is locked.
 pub(crate) async fn set(session: &mut SessionState, table: &Table, options: &Options) -> Result<(), Report> {
-    let mut own = parameters(options);
-    own.retain(|(name, _)| can_be_set(name));
-    if own.iter().any(|(name, _)| !OF_POLICIES.contains(&name.as_str())) {
-        return repartition(session, table, None, own).await;
+    if moves_rows(options) {
+        return repartition(session, table, None, options).await;
     }
-    if !options.iter().any(|(name, _)| OF_POLICIES.contains(&folded(name).as_str())) {
+    if !options.iter().map(|(name, _)| folded(name)).any(|name| OF_POLICIES.contains(&name.as_str()) || SWITCHES.contains(&name.as_str())) {
         return Ok(());
     }
     refuse_declarative(table)?;
-    redefine(session, table.oid, |table, _| {
-        let (options, policy) = with_policy(&table.options, options)?;
-        (table.options, table.partitioning.policy) = (options, policy.unwrap_or(table.partitioning.policy));
+    redefine(session, table.oid, |table, around| {
+        let (with_policy, policy) = with_policy(&table.options, options)?;
+        (table.options, table.partitioning.policy) = (with_policy, policy.unwrap_or(table.partitioning.policy));
+        set_switches(table, options);
+        switches::settle(&around.state, table, around.state.partition_map(table.storage).map_or(1, |map| map.partitions.len()))?;
         Ok(Vec::new())
     })
     .await
@@ -87,7 +102,7 @@ pub(crate) async fn partition_by(
     clause: &PartitionClause,
     options: &Options,
 ) -> Result<(), Report> {
-    repartition(session, table, Some(clause), parameters(options)).await
+    repartition(session, table, Some(clause), options).await
 }
 
 fn refuse_declarative(table: &Table) -> Result<(), Report> {
@@ -96,13 +111,10 @@ fn refuse_declarative(table: &Table) -> Result<(), Report> {
 }
 
 /// Without a clause the table keeps its partition columns, or takes those that a partner needs.
-async fn repartition(
-    session: &mut SessionState,
-    old: &Table,
-    clause: Option<&PartitionClause>,
-    given: Vec<Parameter>,
-) -> Result<(), Report> {
+async fn repartition(session: &mut SessionState, old: &Table, clause: Option<&PartitionClause>, options: &Options) -> Result<(), Report> {
     refuse_declarative(old)?;
+    let mut given = parameters(options);
+    given.retain(|(name, _)| !SWITCHES.contains(&name.as_str()) && (clause.is_some() || can_be_set(name)));
     let around = DdlContext::of(session);
     let hashed = PartitionClause { method: Method::Hash, columns: vec![String::new()], splits: Vec::new() };
     let wish = partition_options(&given, clause.or(Some(&hashed).filter(|_| value(&given, COLOCATE_WITH).is_none())), &around)?;
@@ -116,13 +128,30 @@ async fn repartition(
     if let Some(group) = wish.colocate_with.as_ref().and_then(|partner| value(&partner.options, COLOCATION_GROUP)) {
         table.options.push((COLOCATION_GROUP.to_owned(), group.to_owned()));
     }
-    add_global_indexes(session, &around, old, &mut table, template.partitions.len()).await?;
+    set_switches(&mut table, options);
+    switches::settle(&around.state, &mut table, template.partitions.len())?;
+    carry_out(session, old, table, &template, session.connected.pid).await
+}
+
+/// Gives a locked table a new definition with another key, and the partitions of `template`. `caller` is the session that waits for it.
+pub(super) async fn carry_out(
+    session: &mut SessionState,
+    old: &Table,
+    mut table: Table,
+    template: &PartitionMap,
+    caller: i32,
+) -> Result<(), Report> {
+    let changes = global_indexes(session, &DdlContext::of(session), old, &mut table, template.partitions.len()).await?;
     let dropped = Vec::from_iter(spare_index(&mut table));
-    let plan = |_: &Arc<_>, now: &Table| {
-        let table = Table { indexes: now.indexes.clone(), ..table };
-        Ok(Rewrite { table, values: Vec::new(), fresh: Vec::new(), dropped, more: Vec::new(), source: None })
-    };
-    rewrite_into(session, old.oid, Some(&template), plan).await.map(drop)
+    let rewrite = Rewrite { table, values: Vec::new(), fresh: Vec::new(), dropped, more: Vec::new(), source: None };
+    if session.schema_changes.is_none() {
+        return Box::pin(mirror::repartition(session, &changes, rewrite, template, caller)).await;
+    }
+    if !changes.is_empty() {
+        propose_now(session, &changes).await?;
+    }
+    let plan = |_: &Arc<_>, now: &Table| Ok(Rewrite { table: Table { indexes: now.indexes.clone(), ..rewrite.table }, ..rewrite });
+    rewrite_into(session, old.oid, Some(template), plan).await.map(drop)
 }
 
 /// Lets the table's own key enforce a constraint again that an earlier change has given an index; returns that index.
@@ -187,14 +216,14 @@ fn colocated(around: &DdlContext, table: &Table, partner: &Table, own: &Partitio
     Ok(PartitionMap::clone(&map))
 }
 
-/// Gives the old table an empty global index for each unique key that `new` cannot check in one partition, and notes them in `new`.
-async fn add_global_indexes(
+/// The changes that give the old table an empty global index for each unique key that `new` cannot check in one partition, which are noted in `new`.
+async fn global_indexes(
     session: &SessionState,
     around: &DdlContext,
     old: &Table,
     new: &mut Table,
     partitions: usize,
-) -> Result<(), Report> {
+) -> Result<Vec<Change>, Report> {
     let is_of_key = |oid: Oid| old.uniques.iter().any(|unique| unique.enforced_by == Enforcement::Index(oid));
     let must_be_global = |index: &&Arc<Index>| {
         let shape = IndexShape { columns: &index.columns, unique: index.unique || is_of_key(index.oid), has_entries: index.has_entries() };
@@ -233,5 +262,5 @@ async fn add_global_indexes(
         changes.push(Change::CreateIndex(Index { oid: key.oid, ..index }));
         changes.extend(map.map(Change::PutPartitionMap));
     }
-    if changes.is_empty() { Ok(()) } else { propose_now(session, &changes).await }
+    Ok(changes)
 }

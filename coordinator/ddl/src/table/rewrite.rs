@@ -47,10 +47,10 @@ pub(crate) struct Rewrite {
 }
 
 /// The hidden table and its indexes, beside those whose place they take.
-struct Hidden {
-    table: Table,
-    indexes: Vec<(Arc<Index>, Index)>,
-    maps: Vec<PartitionMap>,
+pub(super) struct Hidden {
+    pub(super) table: Table,
+    pub(super) indexes: Vec<(Arc<Index>, Index)>,
+    pub(super) maps: Vec<PartitionMap>,
 }
 
 /// Gives a table another definition and its rows another form, or other rows; answers how many there are.
@@ -82,7 +82,8 @@ pub(crate) async fn rewrite_into(
     Ok(count)
 }
 
-async fn hidden(
+/// The table and the indexes that get the rows.
+pub(super) async fn hidden(
     session: &SessionState,
     state: &CatalogState,
     old: &Table,
@@ -110,6 +111,7 @@ async fn hidden(
         parents: Vec::new(),
         partition_key: None,
         partition_bound: None,
+        mirroring: None,
         checks: rewrite.table.checks.iter().filter(|check| !check.not_valid).cloned().collect(),
         ..rewrite.table.clone()
     };
@@ -158,7 +160,7 @@ fn recut(map: &PartitionMap, old: &KeySchema, new: &KeySchema) -> PartitionMap {
         map.partitions.iter().filter_map(|p| Some(Partition { lower: converted(&p.lower)?, ..p.clone() })).collect();
     partitions.sort_by(|one, other| one.lower.cmp(&other.lower));
     partitions.dedup_by(|one, other| one.lower == other.lower);
-    PartitionMap { partitions, ..*map }
+    PartitionMap::new(map.relation, partitions)
 }
 
 /// The index over columns of these types.
@@ -174,7 +176,12 @@ fn retyped(index: &Index, columns: &[Column]) -> Result<Index, Report> {
             };
             Ok(KeyColumn { descending: column.descending, nulls_first: column.nulls_first, ..plain })
         });
-        Ok(KeySchema { columns: key.collect::<Result<_, Report>>()?, hash_columns: old.hash_columns, hash_buckets: old.hash_buckets })
+        Ok(KeySchema {
+            columns: key.collect::<Result<_, Report>>()?,
+            hash_columns: old.hash_columns,
+            hash_buckets: old.hash_buckets,
+            salts: Vec::new(),
+        })
     };
     let mut new = index.clone();
     new.key = with_order(&index.key)?;

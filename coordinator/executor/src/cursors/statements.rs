@@ -101,6 +101,7 @@ async fn declare(
         statement: prepared.statement.source().into(),
         columns: columns.into(),
         keys: declare.keys.clone(),
+        state: Arc::clone(prepared.view.state()),
         is_binary: declare.binary,
         formats: vec![i16::from(declare.binary)],
         is_holdable: declare.hold,

@@ -12,6 +12,8 @@ const STEP: usize = 2;
 const ARROW: &str = "->  ";
 /// What the lines below an operator of a row plan begin with.
 const PROPERTIES: [&str; 8] = ["Index Cond", "Filter", "Partitions", "Sort Key", "Group Key", "Hash Cond", "Function Call", "Subplan Name"];
+/// What EXPLAIN ANALYZE says of the calls to groups.
+const TOTALS: [&str; 3] = ["Traffic", "Slowest Worker", "Index Freshness"];
 
 /// A value of the document.
 enum Value {
@@ -66,6 +68,11 @@ fn query(lines: &[String]) -> Entries {
             behind.push(("Execution Time", Value::Number(time.trim_end_matches(" ms").to_owned())));
         } else if let Some(rows) = text.strip_prefix("Rows: ") {
             behind.push(("Rows", Value::Number(rows.to_owned())));
+        } else if let Some((name, total)) = TOTALS.iter().find_map(|name| Some((*name, line.strip_prefix(name)?.strip_prefix(": ")?))) {
+            match behind.last_mut() {
+                Some((last, Value::Text(earlier))) if *last == name => *earlier = format!("{earlier}; {total}"),
+                _ => behind.push((name, Value::Text(total.to_owned()))),
+            }
         } else if let Some((property, (above, node))) = property(text).zip(nodes.last_mut())
             && *above < depth
         {

@@ -10,7 +10,7 @@ use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId};
 use query::memory::Reservation;
 use query::memory::batch_sizes::RequestSize;
-use rpc::worker_api::{FoundRow, LockMode, LockRequest, LockWait, LockedRow, PartitionRef};
+use rpc::worker_api::{FoundRow, LockMode, LockRequest, LockWait, LockedRow, PartitionRef, WaitLimit};
 use schema::target_table::TargetTable;
 use schema::target_tree::TargetTree;
 use schema::write_set::Destination;
@@ -24,7 +24,37 @@ pub async fn lock_rows(
     mode: LockMode,
     wait: LockWait,
 ) -> Result<Vec<Option<FoundRow>>, Report> {
-    lock_keys(transaction, target.version, target.destination(), keys, mode, wait).await
+    Ok(try_lock_rows(transaction, target, &keys, mode, wait).await?.into_iter().map(LockedRow::found).collect())
+}
+
+/// As [`lock_rows`], and tells which rows SKIP LOCKED has left out.
+pub(crate) async fn try_lock_rows(
+    transaction: &mut Transaction,
+    target: &TargetTable,
+    keys: &[Bytes],
+    mode: LockMode,
+    wait: LockWait,
+) -> Result<Vec<LockedRow>, Report> {
+    let locked = try_lock_keys(transaction, target.version, target.destination(), keys, mode, wait).await?;
+    let copies = locked.iter().filter_map(|row| mirror_key(target, row).transpose()).collect::<Result<_, _>>()?;
+    lock_mirror(transaction, target, copies, (mode, wait)).await.map(|()| locked)
+}
+
+fn mirror_key(target: &TargetTable, row: &LockedRow) -> Result<Option<Bytes>, Report> {
+    let (Some(mirror), LockedRow::Found(found)) = (&target.mirror, row) else { return Ok(None) };
+    mirror.key(&target.decode(&found.row)?).map(Some)
+}
+
+/// Locks the copies of locked rows, so that the locks still hold when the mirror has taken the table's place. Whoever else has one is about to end.
+async fn lock_mirror(
+    transaction: &mut Transaction,
+    target: &TargetTable,
+    keys: Vec<Bytes>,
+    (mode, wait): (LockMode, LockWait),
+) -> Result<(), Report> {
+    let Some(mirror) = &target.mirror else { return Ok(()) };
+    let wait = if matches!(wait.limit, WaitLimit::No | WaitLimit::Skip) { wait.with_limit(WaitLimit::Forever) } else { wait };
+    Box::pin(lock_keys(transaction, target.version, mirror.destination(), keys, mode, wait)).await.map(drop)
 }
 
 /// Locks rows of several tables, in the order of their oids. `take` is given each answer as it comes, with the index of its row.
@@ -39,7 +69,13 @@ pub(crate) async fn lock_each_tree_row(
     for table in tables {
         let target = &targets.member(table)?.target;
         let keys = by_partition(target.destination(), (0..rows.len()).filter(|at| rows[*at].0 == table), |at| &rows[at].1);
-        lock_each(transaction, (target.version, target.destination().relation), keys, how, &mut take).await?;
+        let mut copies = Vec::new();
+        let noting = |at, row: LockedRow| {
+            copies.extend(mirror_key(target, &row)?);
+            take(at, row)
+        };
+        lock_each(transaction, (target.version, target.destination().relation), keys, how, noting).await?;
+        lock_mirror(transaction, target, copies, how).await?;
     }
     Ok(())
 }
@@ -58,7 +94,7 @@ pub(crate) async fn lock_keys(
 }
 
 /// As [`lock_keys`], and tells which keys SKIP LOCKED has left out.
-pub(crate) async fn try_lock_keys(
+pub async fn try_lock_keys(
     transaction: &mut Transaction,
     version: CatalogVersion,
     destination: Destination<'_>,

@@ -94,9 +94,14 @@ impl PointKey {
             reads.add_key(group, partition, target.table.storage, &key);
         }
         let context = session.reading(target.version, session.transaction.read_at()).at_group(group);
+        let (cache, stale) = (&session.coordinator.row_cache, context.follower_snapshot());
+        if let Some(found) = stale.and_then(|at| cache.get(at, target.table.storage, &key)) {
+            return Ok(found);
+        }
         let request = GetRequest { context, relation: target.table.storage, partition, keys: vec![key.clone()] };
         // The owner is asked even for a buffered row: it refuses a transaction that has lost its locks.
         let found = session.coordinator.leader(group)?.get(request).await?.pop().flatten();
+        stale.inspect(|at| cache.put(*at, target.table.storage, &key, found.as_ref()));
         Ok(session.transaction.buffered(target.table.storage, &key).unwrap_or(found))
     }
 

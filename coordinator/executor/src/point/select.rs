@@ -67,6 +67,9 @@ impl PointSelect {
         prepared: &Prepared,
         parameters: &[Datum],
     ) -> Result<Option<StatementResult>, Report> {
+        if session.transaction.snapshot().is_some_and(|snapshot| self.key.target.map.origin_at(snapshot.at()).is_some()) {
+            return Ok(None);
+        }
         let mut found = None;
         if let Some(key) = self.key.encode(parameters)? {
             found = self.key.read(session, key).await?;

@@ -1,6 +1,8 @@
-//! The views of the schema `partita`: nodes, replicas, health, partitions, plans, index lag, open schema changes and lock waits.
+//! The views of the schema `partita`: nodes, replicas, health, partitions, hot keys, advice, plans, index lag, open schema changes and lock waits.
 
+mod advice;
 mod cluster;
+mod hot_keys;
 mod lock_waits;
 mod plans;
 mod replicas;
@@ -14,6 +16,9 @@ use crate::rows::RowSource;
 pub(crate) fn source(name: &str) -> RowSource {
     match name {
         "partitions" => RowSource::Asked(cluster::partitions),
+        "hot_keys" => RowSource::Asked(hot_keys::hot_keys),
+        "salted_keys" => RowSource::Computed(hot_keys::salted_keys),
+        "advice" => RowSource::Asked(advice::advice),
         "workers" => RowSource::Asked(cluster::workers),
         "replicas" => RowSource::Asked(replicas::replicas),
         "health" => RowSource::Asked(replicas::problems),

@@ -72,6 +72,7 @@ pub(crate) fn source(name: &str) -> RowSource {
         "pg_prepared_statements" => activity::pg_prepared_statements,
         "pg_available_extensions" => activity::pg_available_extensions,
         "pg_extension" => activity::pg_extension,
+        "pg_stat_progress_create_index" => return RowSource::Asked(activity::pg_stat_progress_create_index),
         "pg_stat_activity" => return RowSource::Asked(activity::pg_stat_activity),
         "pg_stat_ssl" => return RowSource::Asked(activity::pg_stat_ssl),
         "pg_stat_gssapi" => return RowSource::Asked(activity::pg_stat_gssapi),

@@ -63,7 +63,7 @@ impl Ranges<'_> {
                 prefix[..HASH_PREFIX_LEN].copy_from_slice(&hash);
             }
         }
-        Ok(prefixes)
+        Ok(self.key.spread(prefixes, equal.len()))
     }
 
     /// Each prefix with each of the values that the column can have.

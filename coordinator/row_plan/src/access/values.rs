@@ -79,7 +79,7 @@ pub(crate) fn of_key(key: &[u8]) -> Option<Numeric> {
     column.encode(&Datum::Numeric(Numeric::zero()), &mut marked).ok()?;
     marked.truncate(1);
     marked.extend_from_slice(key);
-    match (KeySchema { columns: vec![column], hash_columns: 0, hash_buckets: 1 }).decode(&marked).0.pop()? {
+    match (KeySchema { columns: vec![column], hash_columns: 0, hash_buckets: 1, salts: Vec::new() }).decode(&marked).0.pop()? {
         Datum::Numeric(number) => Some(number),
         _ => None,
     }

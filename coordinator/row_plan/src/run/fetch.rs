@@ -14,6 +14,7 @@ use partition::key::KeySchema;
 use partition::range::KeyRange;
 use query::access::paths::partition_ref;
 use rpc::error::is_unknown_call;
+use rpc::hedging::Scatter;
 use rpc::reads::{Hit, ReadOrder, ReadRequest, ReadResponse, ReadSource, Span, SpanEnd};
 use rpc::worker_api::{GetRequest, ReadAt};
 
@@ -192,7 +193,7 @@ impl Run<'_> {
         }
         self.begin_calls(parts.len())?;
         let (Asked { relation, source, order, limit }, reader, groups) = (asked, &self.execution.reader, parts.len());
-        let (rows_max, bytes_max) = (place(self.rows_left), place(self.bytes_left()));
+        let (rows_max, bytes_max, scatter) = (place(self.rows_left), place(self.bytes_left()), &Scatter::new(groups));
         let calls = parts.into_iter().map(|(group, places, lookups)| async move {
             let request = ReadRequest {
                 context: reader.read.at_group(group),
@@ -204,7 +205,7 @@ impl Run<'_> {
                 rows_max,
                 bytes_max,
             };
-            match reader.directory.leader(group).map_err(failed)?.read(request).await {
+            match scatter.read(reader.directory.as_ref(), group, request).await {
                 Ok(ReadResponse::Found(hits)) => Ok((places, hits)),
                 Ok(ReadResponse::TooLarge) => Err(Stop::TooLarge),
                 Err(error) if is_unknown_call(&error) => Err(Stop::Unsuited),
@@ -249,7 +250,7 @@ impl Run<'_> {
 /// Takes away the rows that are equal to the last one in the first columns of the key: some of their equals may not have been read.
 fn drop_last_ties(hits: &mut Vec<Hit>, key: &KeySchema, columns: usize, order: ReadOrder) {
     let Some(last) = hits.last().map(|last| last.key.clone()) else { return };
-    let (_, length) = KeySchema { columns: key.columns[..columns].to_vec(), ..*key }.decode(&last);
+    let (_, length) = KeySchema { columns: key.columns[..columns].to_vec(), ..key.clone() }.decode(&last);
     let tied = order.of(&last[..length]);
     hits.truncate(hits.iter().rposition(|hit| !order.of(&hit.key).starts_with(tied)).map_or(0, |at| at + 1));
 }

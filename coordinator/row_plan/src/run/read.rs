@@ -125,7 +125,8 @@ impl<'a> Run<'a> {
     /// The distinct lookups of the rows, and for each row its own.
     fn lookups(&mut self, read: &Read, path: &Path, rows: Rows<'_>) -> Result<(Vec<Lookup>, Vec<usize>), Stop> {
         let (reader, unit) = (&self.execution.reader, Frame::default());
-        if path.structure.index.as_ref().is_some_and(|index| reader.is_older_than(index, read.table())) {
+        let is_too_new = |index: &Arc<_>| reader.is_older_than(index, read.table());
+        if path.structure.index.as_ref().is_some_and(is_too_new) || reader.is_before_repartition(read.table()) {
             return Err(Stop::Unsuited);
         }
         let cut =

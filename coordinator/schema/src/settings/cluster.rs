@@ -14,12 +14,13 @@ const PREFERRED_ZONE: &str = "partita.preferred_zone";
 const DEAD_AFTER: &str = "partita.dead_after";
 const REBALANCE: &str = "partita.rebalance";
 const REBALANCE_RATE: &str = "partita.rebalance_rate";
+const VERIFY_INTERVAL: &str = "partita.verify_interval";
 const MODES: [(&str, RebalanceMode); 3] =
     [("approve", RebalanceMode::Approve), ("auto", RebalanceMode::Auto), ("manual", RebalanceMode::Manual)];
 
 /// Whether the setting with this listed name is one of the cluster's.
 pub(super) fn has(name: &str) -> bool {
-    matches!(name, REPLICAS | PREFERRED_ZONE | DEAD_AFTER | REBALANCE | REBALANCE_RATE)
+    matches!(name, REPLICAS | PREFERRED_ZONE | DEAD_AFTER | REBALANCE | REBALANCE_RATE | VERIFY_INTERVAL)
 }
 
 /// What SHOW prints for the setting with this listed name, if it is one of the cluster's.
@@ -30,6 +31,7 @@ pub(super) fn shown(cluster: &ClusterSettings, name: &str) -> Option<String> {
         DEAD_AFTER => Some(print_integer(i64::try_from(cluster.dead_after_ms).unwrap_or(i64::MAX), "ms")),
         REBALANCE => MODES.iter().find(|(_, mode)| *mode == cluster.rebalance).map(|(word, _)| (*word).to_owned()),
         REBALANCE_RATE => Some(print_integer(i64::try_from(cluster.rebalance_rate_kb).unwrap_or(i64::MAX), "kB")),
+        VERIFY_INTERVAL => Some(print_integer(i64::try_from(cluster.verify_interval_ms).unwrap_or(i64::MAX), "ms")),
         _ => None,
     }
 }
@@ -44,6 +46,7 @@ pub fn changed(mut cluster: ClusterSettings, name: &str, value: Option<&str>) ->
         DEAD_AFTER => cluster.dead_after_ms = parse_duration(&value).ok_or_else(|| invalid(name, &value))?,
         REBALANCE => cluster.rebalance = MODES.iter().find(|(word, _)| *word == value).ok_or_else(|| invalid(name, &value))?.1,
         REBALANCE_RATE => cluster.rebalance_rate_kb = parse_size(&value).ok_or_else(|| invalid(name, &value))? >> 10,
+        VERIFY_INTERVAL => cluster.verify_interval_ms = parse_duration(&value).ok_or_else(|| invalid(name, &value))?,
         other => {
             let report = Report::unsupported(format!("ALTER SYSTEM for parameter \"{other}\""));
             return Err(report.with_hint("Use ALTER DATABASE ... SET or ALTER ROLE ... SET."));
@@ -66,9 +69,10 @@ mod tests {
             dead_after_ms: 1,
             rebalance: RebalanceMode::Auto,
             rebalance_rate_kb: 0,
+            verify_interval_ms: 1,
             revision: 0,
         };
-        assert_eq!([REPLICAS, PREFERRED_ZONE, DEAD_AFTER, REBALANCE, REBALANCE_RATE].into_iter().fold(other, reset), new);
+        assert_eq!([REPLICAS, PREFERRED_ZONE, DEAD_AFTER, REBALANCE, REBALANCE_RATE, VERIFY_INTERVAL].into_iter().fold(other, reset), new);
         let accepts = |count: u32| changed(new.clone(), REPLICAS, Some(&count.to_string())).is_ok();
         assert!(accepts(ClusterSettings::REPLICAS_MAX) && !accepts(ClusterSettings::REPLICAS_MAX + 1));
     }

@@ -41,7 +41,10 @@ pub fn of_table(state: &CatalogState, groups: &ColocationGroups, table: &Table) 
     };
     derived.extend(of_policy(&table.partitioning, &table.options));
     derived.extend(group.map(|group| (COLOCATION_GROUP, group.to_owned())));
-    merged(&table.options, &OF_TABLES, derived)
+    let mut shown = merged(&table.options, &OF_TABLES, derived);
+    // One that was split by hand is no reference table any more.
+    shown.retain(|(name, _)| name != super::REFERENCE || partition_count(state, table.storage) == 1);
+    shown
 }
 
 /// Whether a table is in a session's temporary schema.

@@ -43,7 +43,7 @@ const COMMIT: &[(&str, Given)] =
 const OBJECT: &[Given] = &[Given::One(Scalar::Oid), Given::One(Scalar::Oid), Given::One(Scalar::Int4)];
 const NAMES: &[Given] = &[Given::One(Scalar::Text), Given::Array(Scalar::Text), Given::Array(Scalar::Text)];
 
-const RECORDS: [CatalogRecord; 9] = [
+const RECORDS: [CatalogRecord; 10] = [
     CatalogRecord { name: "pg_last_committed_xact", arguments: &[], columns: COMMIT, is_set: false },
     CatalogRecord {
         name: "pg_xact_commit_timestamp_origin",
@@ -128,11 +128,27 @@ const RECORDS: [CatalogRecord; 9] = [
         ],
         is_set: true,
     },
+    CatalogRecord {
+        name: "partita.verify_index",
+        arguments: &[Given::One(Scalar::Regclass)],
+        columns: &[("problem", Given::One(Scalar::Text)), ("entry", Given::One(Scalar::Text)), ("row_key", Given::One(Scalar::Text))],
+        is_set: true,
+    },
 ];
 
 /// The Arrow types of their rows.
-const ROWS: [ArrowTypeFn; RECORDS.len()] =
-    [rows_of::<0>, rows_of::<1>, rows_of::<2>, rows_of::<3>, rows_of::<4>, rows_of::<5>, rows_of::<6>, rows_of::<7>, rows_of::<8>];
+const ROWS: [ArrowTypeFn; RECORDS.len()] = [
+    rows_of::<0>,
+    rows_of::<1>,
+    rows_of::<2>,
+    rows_of::<3>,
+    rows_of::<4>,
+    rows_of::<5>,
+    rows_of::<6>,
+    rows_of::<7>,
+    rows_of::<8>,
+    rows_of::<9>,
+];
 
 fn rows_of<const AT: usize>(_: &[DataType]) -> DataType {
     list_of(&fields_of(&arrow_types(RECORDS[AT].columns)))

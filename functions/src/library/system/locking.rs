@@ -21,6 +21,16 @@ pub(crate) fn definitions() -> Vec<Definition> {
     // Functions outside `pg_catalog` go by their qualified names.
     out.push(ask("partita.wait_healthy(interval) bool"));
     out.push(ask("partita.remove_worker(int8) void"));
+    for signature in [
+        "salt_key(regclass,text,int4) void",
+        "unsalt_key(regclass,text) void",
+        "add_read_replica(int8,int8) void",
+        "drop_read_replica(int8,int8) void",
+        "route(regclass,text) text",
+        "routing_map(regclass) bytea",
+    ] {
+        out.push(ask(&format!("partita.{signature}")));
+    }
     for planning in
         ["move_partition(int8,int8)", "split_partition(int8)", "merge_partitions(int8,int8)", "drain_worker(int8)", "plan_rebalance()"]
     {

@@ -15,11 +15,12 @@ use futures::future::try_join_all;
 use rpc::worker_api::{FoundRow, GetRequest, LockMode, LockedRow, PartitionRef, ReadAt, Reading, WaitLimit};
 use schema::foreign_keys::CompiledKey;
 use schema::isolation::concurrent_change;
-use schema::target_table::{TargetTable, table_key};
+use schema::sync_index::table_key;
+use schema::target_table::TargetTable;
 use txn::coordinator::Coordinator;
 
 use super::ATTEMPTS_MAX;
-use crate::locks::lock_rows::{lock_rows, try_lock_keys};
+use crate::locks::lock_rows::{lock_rows, try_lock_rows};
 use crate::session::SessionState;
 
 /// A referenced row that is wanted.
@@ -115,7 +116,7 @@ async fn lock_those_there(session: &mut SessionState, target: &TargetTable, keys
     let none = || Report::internal("a foreign key is checked outside of a transaction");
     let transaction = session.transaction.transaction(&coordinator).await?.ok_or_else(none)?;
     let skip = wait.with_limit(WaitLimit::Skip);
-    let mut locked = try_lock_keys(transaction, target.version, target.destination(), &keys, LockMode::ForKeyShare, skip).await?;
+    let mut locked = try_lock_rows(transaction, target, &keys, LockMode::ForKeyShare, skip).await?;
     let skipped: Vec<usize> = (0..keys.len()).filter(|at| locked[*at] == LockedRow::Skipped).collect();
     if !skipped.is_empty() {
         let reading =
@@ -232,7 +233,7 @@ impl<'a> Lookup<'a> {
             let at = index.columns.iter().position(|c| c.attnum == *attnum)?;
             wanted.values.get(self.order[at]).cloned()
         };
-        let values: Option<Vec<Datum>> = partitioning.columns.iter().map(value).collect();
+        let values: Option<Vec<Datum>> = partitioning.routing_columns().iter().map(value).collect();
         let values = values.ok_or_else(|| Report::internal("a local unique index lacks a partition column"))?;
         let prefix = partitioning.key.key(&values).map_err(|e| e.report())?;
         let (group, partition) = self.target.destination().route(&prefix);

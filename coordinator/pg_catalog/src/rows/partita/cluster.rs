@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use catalog::objects::{PartitionMap, PartitionMethod, Partitioning, WorkerState};
 use common::datum::Datum;
-use common::ids::{Oid, WorkerId};
+use common::ids::{Oid, PartitionId, WorkerId};
 use common::types::SqlType;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -19,10 +19,10 @@ use crate::sizes::{self, Sizes};
 
 pub(crate) fn partitions(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
     async move {
-        let (sizes, leaders) = tokio::join!(reading.sizes(), reading.leaders());
-        let format = &reading.system.settings.format;
+        let (sizes, leaders, load) = tokio::join!(reading.sizes(), reading.leaders(), reading.load());
+        let (format, sizes) = (&reading.system.settings.format, (sizes, load.by_partition()));
         let mut rows = Vec::new();
-        for table in reading.catalog.tables() {
+        for table in reading.catalog.tables().filter(|table| !table.is_mirror()) {
             if let Some(map) = reading.catalog.partition_map(table.storage) {
                 rows.extend(partition_rows(table.oid, &table.partitioning, &map, &sizes, &leaders, format));
             }
@@ -43,7 +43,7 @@ fn partition_rows(
     relation: Oid,
     cut: &Partitioning,
     map: &PartitionMap,
-    sizes: &Sizes,
+    (sizes, rates): &(Sizes, HashMap<PartitionId, [f64; 2]>),
     leaders: &Survey,
     format: &FormatSettings,
 ) -> Vec<Row> {
@@ -52,6 +52,7 @@ fn partition_rows(
     let mut lower = bounds.next().unwrap_or(NULL);
     for (partition, upper) in map.partitions.iter().zip(bounds) {
         let size = sizes.partition(partition.id);
+        let [reads, writes] = rates.get(&partition.id).unwrap_or(&[0.0; 2]).map(|rate| Datum::Float8((rate * 10.0).round() / 10.0));
         rows.push(vec![
             oid(relation),
             big(partition.number().0),
@@ -62,6 +63,8 @@ fn partition_rows(
             size.map_or(NULL, |s| big(s.rows)),
             size.map_or(NULL, |s| big(s.bytes)),
             group_number(partition.group),
+            reads,
+            writes,
         ]);
     }
     rows
@@ -103,6 +106,7 @@ pub(crate) fn workers(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
         for partition in reading.catalog.partition_maps().flat_map(|map| &map.partitions) {
             owned.entry(leaders.worker_of(partition.group)).or_default().push(partition.id);
         }
+        let rumours = reading.rumours().await;
         let row = |worker: &catalog::objects::Worker| {
             let partitions = owned.get(&Some(worker.id)).map_or(&[][..], Vec::as_slice);
             let state = match worker.state {
@@ -113,7 +117,15 @@ pub(crate) fn workers(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
             let count = big(u64::try_from(partitions.len()).unwrap_or(u64::MAX));
             // A worker of `partita start` has no address of its own.
             let address = if worker.address.is_empty() { "this process" } else { &worker.address };
-            vec![worker_number(worker.id), text(address), text(state), count, bytes, text(&worker.zone), text(&worker.sql_address)]
+            let rumour = rumours.iter().find(|rumour| rumour.worker == worker.id);
+            let health = match rumour {
+                _ if worker.is_removed => "dead",
+                _ if worker.state == WorkerState::Down => "down",
+                Some(rumour) if rumour.is_slow => "slow",
+                Some(_) | None => "live",
+            };
+            let (zone, sql_address, load) = (text(&worker.zone), text(&worker.sql_address), rumour.map_or(NULL, |rumour| big(rumour.load)));
+            vec![worker_number(worker.id), text(address), text(state), count, bytes, zone, sql_address, text(health), load]
         };
         reading.catalog.workers().map(|worker| row(worker)).collect()
     }

@@ -31,6 +31,8 @@ fn replica_row(survey: &Survey, group: &Group, replica: Replica) -> Row {
         "leader"
     } else if member.map_or_else(|| group.members.voters.contains(&replica), |member| member.is_voter) {
         "follower"
+    } else if group.readers.contains(&replica) {
+        "reader"
     } else {
         "learner"
     };
@@ -45,5 +47,10 @@ pub(crate) fn problems(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
         let (group, worker) = (problem.group.map_or(NULL, group_number), problem.worker.map_or(NULL, worker_number));
         vec![text(kind), group, worker, text(problem.text), text(advice)]
     };
-    async move { health::problems(&reading.survey().await).into_iter().map(row).collect() }.boxed()
+    async move {
+        let (survey, rumours) = tokio::join!(reading.survey(), reading.rumours());
+        let of_cluster = health::problems(&survey).into_iter().chain(health::slow_workers(&rumours));
+        of_cluster.chain(health::damaged_indexes(&survey.state)).map(row).collect()
+    }
+    .boxed()
 }

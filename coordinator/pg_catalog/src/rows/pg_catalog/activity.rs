@@ -18,7 +18,7 @@ use types::format_settings::TimeZone;
 
 use super::locks::{all_waits, lock_type, transaction_number};
 use crate::roles::{OWNER_OID, role_oid};
-use crate::rows::{FALSE, NULL, Reading, Row, oid, text};
+use crate::rows::{FALSE, NULL, Reading, Row, big, oid, text};
 
 pub(crate) fn pg_settings(reading: &Reading<'_>) -> Vec<Row> {
     let parameters = &reading.system.parameters;
@@ -220,4 +220,23 @@ pub(crate) fn pg_timezone_names(reading: &Reading<'_>) -> Vec<Row> {
         Some(vec![text(name), text(moment.abbreviation.clone()), zone_offset(moment.offset), Datum::Bool(moment.is_dst)])
     };
     types::datetime::zone::names().filter_map(row).collect()
+}
+
+/// The index builds of all coordinators. As in PostgreSQL, the details are for those who have the rights of the session's role.
+pub(crate) fn pg_stat_progress_create_index(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
+    async move {
+        let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
+        let (state, role, zero) = (reading.catalog, reading.system.settings.role, || Datum::Int8(0));
+        let row = |session: SessionInfo| {
+            let (build, database) = (session.index_build?, state.database_named(&session.database).map_or(NULL, |known| oid(known.oid)));
+            let mut row = vec![Datum::Int4(session.pid), database, text(session.database)];
+            if state.role_named(&session.user).is_some_and(|user| state.has_rights_of(role, user.oid)) {
+                row.extend([oid(build.table), oid(build.index), text(build.command), text(build.phase)]);
+                row.extend([zero(), zero(), zero(), zero(), zero(), big(build.rows), big(build.rows_done), zero(), zero()]);
+            }
+            Some(row)
+        };
+        coordinator.all_sessions().await.into_iter().filter_map(row).collect()
+    }
+    .boxed()
 }

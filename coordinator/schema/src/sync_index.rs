@@ -1,0 +1,105 @@
+//! The entries of synchronous global indexes, which a coordinator writes together with their rows.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use catalog::objects::{Index, IndexScope, Maintenance, PartitionMap, Table};
+use catalog::state::CatalogState;
+use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::row::{self, Field, RowReader};
+use common::types::{Scalar, SqlType};
+use partition::bounds::Bounds;
+use query::stored_expression::IndexedValues;
+use rpc::worker_api::Precondition;
+
+use crate::target_table::place;
+use crate::write_set::Destination;
+
+/// A synchronous global index: its entries are written with the row.
+pub struct SyncIndex {
+    pub index: Arc<Index>,
+    pub map: Arc<PartitionMap>,
+    pub bounds: Arc<Bounds>,
+    indexed: IndexedValues,
+    /// Places of the included columns in the stored row.
+    include: Vec<usize>,
+    /// Types of the entry's value: the table key, then the included columns.
+    value_types: Vec<SqlType>,
+}
+
+/// An entry of a synchronous global index.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct IndexEntry {
+    pub key: Bytes,
+    pub value: Bytes,
+    /// Whether no other row may have it.
+    pub is_unique: bool,
+}
+
+impl IndexEntry {
+    /// What must hold of its key when it is written.
+    pub fn precondition(&self) -> Precondition {
+        if self.is_unique { Precondition::Absent } else { Precondition::None }
+    }
+}
+
+impl SyncIndex {
+    /// All of a table.
+    pub(crate) fn all_of(state: &CatalogState, table: &Table) -> Result<Vec<Self>, Report> {
+        let is_one = |index: &&Arc<Index>| matches!(index.scope, IndexScope::Global { maintenance: Maintenance::Sync, .. });
+        state.indexes_of(table).filter(is_one).map(|index| Self::new(state, index, table)).collect()
+    }
+
+    /// Collects what writing entries needs.
+    pub fn new(state: &CatalogState, index: &Arc<Index>, table: &Table) -> Result<Self, Report> {
+        let missing_map = || Report::internal(format!("index \"{}\" has no partition map", index.name));
+        let include: Vec<usize> = index.include.iter().map(|a| place(*a)).collect();
+        let mut value_types = vec![Scalar::Bytea.into()];
+        value_types.extend(include.iter().map(|&at| table.columns[at].ty));
+        Ok(Self {
+            map: state.partition_map(index.storage).ok_or_else(missing_map)?,
+            bounds: state.bounds(index.storage).ok_or_else(missing_map)?,
+            indexed: IndexedValues::new(table, index)?,
+            include,
+            value_types,
+            index: Arc::clone(index),
+        })
+    }
+
+    /// Where the index's entries go.
+    pub fn destination(&self) -> Destination<'_> {
+        Destination { relation: self.index.storage, map: &self.map, bounds: &self.bounds, constraint: Some(self.index.oid) }
+    }
+
+    /// The entry of a stored row; `None` for a row that a partial index does not have.
+    pub fn entry(&self, stored: &[Datum], table_key: &Bytes) -> Result<Option<IndexEntry>, Report> {
+        if !self.indexed.covers(stored)? {
+            return Ok(None);
+        }
+        let values = self.indexed.of(stored)?;
+        let is_unique = self.indexed.are_unique(&values);
+        let key_schema = match &self.index.scope {
+            IndexScope::Global { partitioning, .. } => &partitioning.key,
+            IndexScope::Local => &self.index.key,
+        };
+        let mut key = Vec::with_capacity(48);
+        key_schema.encode(&values, &mut key).map_err(|e| e.report())?;
+        if !is_unique {
+            key.extend_from_slice(table_key);
+        }
+        let mut value = vec![Datum::Bytea(table_key.clone())];
+        value.extend(self.include.iter().map(|&at| stored[at].clone()));
+        let mut out = Vec::with_capacity(32);
+        row::encode_row(&self.value_types, &value, &mut out).map_err(|e| e.report())?;
+        Ok(Some(IndexEntry { key: key.into(), value: out.into(), is_unique }))
+    }
+}
+
+/// The table key in the value of an index entry.
+pub fn table_key(value: &[u8]) -> Result<Bytes, Report> {
+    match RowReader::new(value).and_then(|mut reader| reader.next_field(Scalar::Bytea.into())).map_err(|e| e.report())? {
+        Some(Field::Bytea(key)) => Ok(Bytes::copy_from_slice(key)),
+        _ => Err(Report::internal("an index entry has no table key")),
+    }
+}

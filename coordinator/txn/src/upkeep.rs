@@ -1,0 +1,54 @@
+//! What a coordinator does to look after tables, beside running statements.
+//!
+//! - [`load`]: the load of partitions, and hot keys.
+//! - [`index_check`]: compares indexes with their tables, on demand and in the background.
+//! - [`frequent`]: the statements that run often.
+//! - [`transient`]: schemas that last as long as a task.
+
+pub mod frequent;
+pub mod index_check;
+pub mod load;
+pub mod transient;
+
+use std::collections::BTreeSet;
+
+use catalog::state::CatalogState;
+use common::error::Report;
+use common::ids::{GroupId, RelationId};
+use futures::future::try_join_all;
+use rpc::coordinator_api::{CoordinatorApi, StatementInfo};
+use rpc::error::is_unknown_call;
+use rpc::upkeep_api::UpkeepRequest;
+
+use crate::coordinator::Coordinator;
+
+/// The groups that have partitions of these relations.
+pub fn owners(state: &CatalogState, relations: impl IntoIterator<Item = RelationId>) -> BTreeSet<GroupId> {
+    let maps = relations.into_iter().filter_map(|relation| state.partition_map(relation));
+    maps.flat_map(|map| map.partitions.iter().map(|partition| partition.group).collect::<Vec<_>>()).collect()
+}
+
+impl Coordinator {
+    /// Whether background work for the whole cluster is this coordinator's. For a moment two may think so.
+    pub fn is_caretaker(&self) -> bool {
+        self.cache.current().coordinators().map(|known| &known.name).min() == Some(&self.options.name)
+    }
+
+    /// The frequent statements of all coordinators that answer.
+    pub async fn frequent_statements(&self) -> Vec<StatementInfo> {
+        let others = self.ask_others(|other| async move { other.statements().await }).await;
+        self.frequent.merged_with(others.into_iter().flatten())
+    }
+
+    /// Waits for the transactions that have written a table, or locked rows of it, without knowing that state.
+    pub async fn await_users(&self, state: &CatalogState, relation: RelationId) -> Result<(), Report> {
+        let calls = owners(state, [relation]).into_iter().map(|group| async move {
+            match self.leader(group)?.upkeep(UpkeepRequest::AwaitUsers { version: state.version(), relation }).await {
+                // A worker of the last release cannot be asked.
+                Err(error) if !is_unknown_call(&error) => Err(error),
+                _ => Ok(()),
+            }
+        });
+        try_join_all(calls).await.map(drop)
+    }
+}

@@ -1,0 +1,74 @@
+//! What a group's leader does for those who look after its tables: it reports load, checks indexes, and waits for old transactions.
+
+use bytes::Bytes;
+use common::ids::{CatalogVersion, Oid, PartitionId, RelationId, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use crate::worker_api::{PartitionRef, ReadContext};
+
+/// One call, since protocol 4. Each can be repeated.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum UpkeepRequest {
+    /// The sample of the last seconds' requests.
+    Load,
+    /// Returns when no leader of the group will serve an older version any more.
+    Learn { version: CatalogVersion },
+    /// A reader waits for the asynchronous index with that key space: its feed should not pause.
+    Hurry { storage: RelationId },
+    /// Waits for the transactions that have written the relation, or locked rows of it, without knowing that version.
+    AwaitUsers { version: CatalogVersion, relation: RelationId },
+    /// Whether a partition may have changed between a snapshot and the reader's.
+    HasChanged { context: ReadContext, relation: RelationId, partition: PartitionRef, since: Timestamp },
+    /// Compares some rows of a table's partition, or some entries of an index's, with the other side.
+    Verify(VerifyRequest),
+}
+
+/// The answer to an [`UpkeepRequest`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum UpkeepReply {
+    Done,
+    Load(Vec<LoadSample>),
+    HasChanged(bool),
+    /// `next`: where the partition goes on.
+    Verified {
+        faults: Vec<IndexFault>,
+        bytes: u64,
+        next: Option<Bytes>,
+    },
+}
+
+/// One request that was sampled.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct LoadSample {
+    pub relation: RelationId,
+    pub partition: PartitionId,
+    /// One of its keys, or the beginning that all its keys share.
+    pub key: Bytes,
+    pub is_write: bool,
+    /// The rows or ranges a second that it stands for.
+    pub rate: f64,
+}
+
+/// One piece of the check of an index.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct VerifyRequest {
+    pub version: CatalogVersion,
+    pub at: Timestamp,
+    pub index: Oid,
+    /// Whether it reads entries and looks their rows up, or the other way round.
+    pub reads_entries: bool,
+    pub partition: PartitionRef,
+    /// `None`: from the partition's first key.
+    pub from: Option<Bytes>,
+}
+
+/// A difference between an index and its table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IndexFault {
+    /// Whether the entry is one too many; otherwise it is missing.
+    pub is_surplus: bool,
+    /// Without the partition prefix of a local index.
+    pub entry: Bytes,
+    /// The table key of the row that should have the entry, or that it names.
+    pub row: Bytes,
+}

@@ -1,0 +1,66 @@
+//! What a leader does for those who look after its tables ([`rpc::upkeep_api`]).
+//!
+//! - [`activity`]: the sample of requests.
+//! - `verify`: compares an index with its table.
+
+pub(crate) mod activity;
+mod verify;
+
+use std::sync::Arc;
+
+use common::ids::{CatalogVersion, RelationId, Timestamp, TransactionId};
+use rpc::upkeep_api::{UpkeepReply, UpkeepRequest};
+use rpc::worker_api::{PartitionRef, ReadContext};
+use storage::{Frame, ScanRange};
+
+use crate::core::Core;
+use crate::error::{Result, WorkerError};
+use crate::index::build::OLD_WRITERS_LIMIT;
+use crate::read::read;
+
+impl Core {
+    /// See [`rpc::worker_api::WorkerApi::upkeep`].
+    pub(crate) async fn upkeep(self: &Arc<Self>, request: UpkeepRequest) -> Result<UpkeepReply> {
+        match request {
+            UpkeepRequest::Load => Ok(UpkeepReply::Load(self.activity.recent(self.clock.monotonic()))),
+            UpkeepRequest::Learn { version } => self.learn(version).await.map(|()| UpkeepReply::Done),
+            UpkeepRequest::Hurry { storage } => {
+                self.feeds.hurry(storage);
+                Ok(UpkeepReply::Done)
+            }
+            UpkeepRequest::AwaitUsers { version, relation } => self.await_users(version, relation).await.map(|()| UpkeepReply::Done),
+            UpkeepRequest::HasChanged { context, relation, partition, since } => {
+                self.has_changed(context, relation, partition, since).await.map(UpkeepReply::HasChanged)
+            }
+            UpkeepRequest::Verify(request) => self.verify(request).await,
+        }
+    }
+
+    /// Raises the floor of the fence to that version.
+    async fn learn(self: &Arc<Self>, version: CatalogVersion) -> Result<()> {
+        self.append_fenced(version, None, |_| Some(Frame::new())).await.map(drop)
+    }
+
+    async fn await_users(self: &Arc<Self>, version: CatalogVersion, relation: RelationId) -> Result<()> {
+        self.learn(version).await?;
+        let partitions: Vec<_> = self.owned(&self.cache.current(), relation).into_iter().map(|owned| owned.id).collect();
+        let users: Vec<_> = self.users(&partitions).into_iter().filter_map(|id| self.participants.get(id)).collect();
+        self.writers.wait_for_version(relation, version, OLD_WRITERS_LIMIT).await?;
+        let ended = futures::future::join_all(users.iter().map(|user| user.ended()));
+        tokio::time::timeout(OLD_WRITERS_LIMIT, ended).await.map(drop).map_err(|_| WorkerError::OldWriters)
+    }
+
+    async fn has_changed(&self, context: ReadContext, relation: RelationId, partition: PartitionRef, since: Timestamp) -> Result<bool> {
+        self.admit_reads(&context, relation, partition).await?;
+        let since = since.min(self.settle(relation, context.at).await?);
+        let own = context.own.map_or(TransactionId(0), |own| own.transaction);
+        if self.participants.get(own).is_some_and(|reader| reader.written_relations().contains(&relation)) {
+            return Ok(true);
+        }
+        let (view, range) = (self.engine.view(partition.shard), ScanRange { relation, lo: &[], hi: None, reverse: false });
+        // The deletions before the horizon may be gone.
+        let is_unknown = self.refuse_old(since).is_err();
+        let has_changed = is_unknown || read(false, move || Ok(view.has_changed(range, since, own)?)).await?;
+        self.require_known(&context).map(|()| has_changed)
+    }
+}
