@@ -2,6 +2,7 @@
 //!
 //! Each cluster has a random range of loopback addresses for its calls between nodes, or else a [`Network`] that can be cut.
 
+pub mod delay;
 pub mod network;
 
 use std::net::TcpListener;
@@ -152,7 +153,7 @@ impl Nodes {
             started.args(["--listen", &format!("127.0.0.1:{}", address.port)]);
         }
         // The founder needs no --join, unless it has lost its directory.
-        if at > 0 || (worker.is_some() && !data.exists()) {
+        if (at > 0 || (worker.is_some() && !data.exists())) && !arguments.contains(&"--join".to_owned()) {
             let seeds = self.members.iter().filter(|other| other.rpc != *rpc && matches!(other.role, Role::Node | Role::Catalog));
             started.args(["--join", &seeds.map(|other| other.rpc.as_str()).collect::<Vec<_>>().join(",")]);
         }
@@ -191,6 +192,18 @@ impl Nodes {
     /// Gives a process that is down another address for the calls of other nodes.
     pub fn change_address(&mut self, at: usize) {
         self.members[at].rpc = format!("{}.{}:{RPC_PORT}", self.subnet, at + 101);
+    }
+
+    /// Where a process takes the calls of other nodes.
+    pub fn rpc_address(&self, at: usize) -> &str {
+        &self.members[at].rpc
+    }
+
+    /// Puts a process that is down behind a relay.
+    pub fn delay(&mut self, at: usize) -> delay::Delay {
+        let delay = delay::Delay::before(self.members[at].rpc.clone());
+        self.members[at].arguments.extend(["--advertise".to_owned(), delay.address.clone()]);
+        delay
     }
 
     /// Where the clients of a process connect.

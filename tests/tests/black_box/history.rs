@@ -1,5 +1,5 @@
 //! Histories of concurrent clients over real processes, searched for what the isolation level forbids, while processes are killed, paused
-//! and cut off, and partitions move, split and merge.
+//! and cut off, partitions move, split and merge, keys are salted, and indexes change their form.
 //!
 //! `PARTITA_HISTORY_SECONDS` says how long clients run (default 20), `PARTITA_HISTORY_SEED` repeats the random choices of a run.
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test fails by panicking, and prints its seed")]
@@ -51,16 +51,17 @@ fn histories(addresses: &[Address], clock: &SystemClock, seed: u64, disturb: imp
     })
 }
 
-/// Lets partitions change while `disturb` does what it does.
+/// Lets partitions, keys and indexes change while `disturb` does what it does.
 fn with_moves(addresses: &[Address], seed: u64, disturb: impl FnOnce()) {
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let mover = scope.spawn(|| moves::shuffle(addresses, seed, &stop));
+        let switchers = moves::SWITCHES.map(|changes| scope.spawn(|| moves::switch(addresses, changes, &stop)));
         let disturbed = std::panic::catch_unwind(AssertUnwindSafe(disturb));
         stop.store(true, Ordering::Relaxed);
         disturbed.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        let done = mover.join().unwrap();
-        println!("{done} moves, splits and merges");
+        let (done, switched) = (mover.join().unwrap(), switchers.map(|switcher| switcher.join().unwrap()));
+        println!("{done} moves, splits and merges, {switched:?} changes of salts, indexes and keys");
         assert!(done > 0, "seed {seed}");
     });
 }
@@ -94,7 +95,8 @@ fn a_cluster_whose_processes_die_and_stand_still_keeps_what_each_level_promises(
     let mut cluster = Cluster::start(directory.path(), 3).unwrap();
     cluster.add_coordinator().unwrap();
     let addresses: Vec<Address> = (0..2).map(|at| cluster.address_of(at).clone()).collect();
-    create_tables(&mut Client::connect(cluster.address()).unwrap(), str::to_owned).unwrap();
+    let mut client = Client::connect(cluster.address()).unwrap();
+    create_tables(&mut client, str::to_owned).and_then(|()| moves::prepare(&mut client)).unwrap();
     let clock = SystemClock::new();
     let mut events = Vec::new();
     let histories = histories(&addresses, &clock, seed, || {
@@ -106,6 +108,7 @@ fn a_cluster_whose_processes_die_and_stand_still_keeps_what_each_level_promises(
     let histories = finish(histories, cluster.address(), &clock);
     let histories = histories.unwrap_or_else(|told| panic!("seed {seed}: {told}\n{}\n{}", events.join("\n"), cluster.log_end()));
     judge(&histories, seed, &events, || cluster.log_end());
+    moves::check_indexes(cluster.address());
 }
 
 /// Prints each fault with the time that its failover took.
@@ -118,7 +121,8 @@ fn replicated(name: &str, new: impl FnOnce(&Path) -> Nodes, faults: &[Fault]) {
     // Clients that wait in a deadlock add nothing to the history.
     let prepare = |client: &mut Client| {
         client.execute("ALTER DATABASE postgres SET deadlock_timeout = '100ms'; DROP TABLE IF EXISTS lists, elements, accounts")?;
-        create_tables(client, str::to_owned)
+        create_tables(client, str::to_owned)?;
+        moves::prepare(client)
     };
     // A busy machine can change a leader at any moment.
     prepare(&mut nodes.client(0)).or_else(|_| prepare(&mut nodes.client(0))).unwrap();
@@ -129,6 +133,7 @@ fn replicated(name: &str, new: impl FnOnce(&Path) -> Nodes, faults: &[Fault]) {
     });
     let histories = finish(histories, &addresses[0], &clock).unwrap_or_else(|told| panic!("seed {seed}: {told}"));
     judge(&histories, seed, &[], String::new);
+    moves::check_indexes(&addresses[0]);
 }
 
 #[test]

@@ -7,11 +7,15 @@ mod failover;
 mod fixtures;
 mod growth;
 mod handover_kills;
+mod hot_spots;
+mod key_changes;
 mod load;
 mod majority;
 mod moves;
 mod rebalancing;
+mod recipes;
 mod repair;
+mod routing;
 
 use std::time::Duration;
 

@@ -91,6 +91,19 @@ fn all_nodes_are_killed_or_stopped_checked_and_started_again() {
     }
 }
 
+#[test]
+fn a_node_with_a_new_address_completes_a_majority() {
+    let directory = directory();
+    let mut nodes = cluster(&directory, 3);
+    nodes.kill(0);
+    // Only the others can be elected after this, and neither knows where the founder will be.
+    await_rows(&mut nodes.client(1), "CREATE TABLE IF NOT EXISTS later (); SELECT count(*) FROM items", "100");
+    [1, 2].into_iter().for_each(|node| nodes.kill(node));
+    nodes.change_address(0);
+    nodes.start_all(&[0, 2]);
+    await_rows(&mut nodes.client(0), "SELECT count(*), (SELECT count(*) FROM later) FROM items", "100|0");
+}
+
 /// What `partita recover` prints, on either stream.
 fn recover(data: &Path, more: &[&str]) -> Result<String, String> {
     let output = command(&[&["recover", "--data", data.to_str().unwrap()], more].concat()).output().unwrap();

@@ -1,5 +1,6 @@
 //! What clients see while partitions move, split and merge: nothing. The workers have one copy each, so no failover can get in the way.
 
+use std::path::Path;
 use std::time::Duration;
 
 use tests::client::{Client, ClientError};
@@ -15,6 +16,18 @@ pub(super) const BANK: &str = "CREATE TABLE accounts (id int PRIMARY KEY, balanc
     CREATE INDEX accounts_color ON accounts (color) WITH (scope = global, maintenance = async); \
     CREATE TABLE entries (account int REFERENCES accounts, n bigserial, amount int, PRIMARY KEY (account, n)) WITH (colocate_with = 'accounts'); \
     INSERT INTO accounts SELECT g, 0, g, g % 5, g % 5 FROM generate_series(1, 400) g";
+
+/// Three workers with [`BANK`], an operator on one coordinator, and four clients on another.
+pub(super) fn bank(directory: &Path) -> (Cluster, Client, Vec<Client>) {
+    let mut cluster = Cluster::start(directory, 3).unwrap();
+    let other = cluster.add_coordinator().unwrap();
+    let mut operator = Client::connect(cluster.address()).unwrap();
+    run(&mut operator, BANK);
+    let connect = || Client::connect(cluster.address_of(other)).unwrap();
+    await_rows(&mut connect(), "SELECT count(*) FROM accounts", "400");
+    let clients = (0..4).map(|_| connect()).collect();
+    (cluster, operator, clients)
+}
 
 /// Asserts that the money adds up, and that each index finds what a scan finds.
 #[track_caller]
@@ -79,12 +92,7 @@ fn split(client: &mut Client, relation: &str, place: usize) -> String {
 #[test]
 fn clients_get_no_error_and_no_wrong_answer() {
     let directory = directory();
-    let mut cluster = Cluster::start(directory.path(), 3).unwrap();
-    let other = cluster.add_coordinator().unwrap();
-    let mut operator = Client::connect(cluster.address()).unwrap();
-    run(&mut operator, BANK);
-    let connect = || Client::connect(cluster.address_of(other)).unwrap();
-    await_rows(&mut connect(), "SELECT count(*) FROM accounts", "400");
+    let (cluster, mut operator, clients) = bank(directory.path());
     let work = |client: &mut Client, at| match at {
         0 | 1 => transfer(client, at),
         2 => client.execute("UPDATE accounts SET tag = (tag + 1) % 5 WHERE id IN (301, 302, 303)").map(drop),
@@ -95,7 +103,7 @@ fn clients_get_no_error_and_no_wrong_answer() {
             Ok(())
         }
     };
-    let tallies = under_load((0..4).map(|_| connect()).collect(), work, |load| {
+    let tallies = under_load(clients, work, |load| {
         for (place, relation) in ["accounts", "accounts_color", "accounts_code_key", "entries"].into_iter().enumerate() {
             move_on(&mut operator, relation, place);
             let merge = split(&mut operator, relation, place);
