@@ -1,6 +1,7 @@
 //! What a leader does with the membership of its group: it shows it, changes it, and hands the leadership over.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Report;
@@ -121,7 +122,7 @@ impl Replica {
 
     /// Sends its address to the others while the membership has another one.
     pub(super) async fn announce_address(&self) {
-        let (membership, own) = (self.metrics(|now| now.membership_config.clone()), self.key.id.0);
+        let (membership, own) = (self.metrics(|now| Arc::clone(&now.membership_config)), self.key.id.0);
         if membership.membership().get_node(&own).is_some_and(|known| *known != self.peer) {
             let message = &Message::Moved(own, self.peer.clone());
             let others = membership.nodes().filter(|(id, _)| **id != own);
