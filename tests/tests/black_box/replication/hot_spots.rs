@@ -62,7 +62,7 @@ pub(super) fn traffic(client: &mut Client, sql: &str, name: &str) -> u64 {
 }
 
 #[test]
-fn a_read_replica_and_the_cache_serve_only_sessions_that_allow_it() {
+fn a_read_replica_comes_and_goes_and_fresh_reads_stay_fresh() {
     let directory = directory();
     let nodes = cluster(&directory, 4);
     let mut client = nodes.client(0);
