@@ -15,6 +15,8 @@ use crate::{Arguments, interposed, replicated, scenario};
 
 /// A seed may take this long, in its own time.
 const SEED_LIMIT: Duration = Duration::from_secs(600);
+/// And this much processor time: simulated time stands still while a task spins.
+const SEED_PROCESSOR_SECONDS: u64 = 120;
 /// What a child tells fits into a pipe.
 const TOLD_MAX: usize = 32 << 10;
 /// Between two words on how far it is.
@@ -82,6 +84,7 @@ impl Totals {
             self.failed += 1;
             let why = match code {
                 interposed::STANDSTILL => "nothing can happen any more".to_owned(),
+                interposed::SPINNING => "a task runs without ever waiting".to_owned(),
                 _ => told,
             };
             println!("seed {seed} FAILED: {why}");
@@ -142,6 +145,7 @@ fn one(arguments: &Arguments, runtime: &Runtime, cluster: &Arc<Cluster>, seed: u
             interposed::exit_at_once(1);
         }));
     }
+    interposed::limit_processor_time(SEED_PROCESSOR_SECONDS);
     interposed::seed(seed);
     cluster.network.chance.reseed(seed);
     cluster.network.set_plant(arguments.plant);

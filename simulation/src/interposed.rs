@@ -21,6 +21,8 @@ static RANDOM: AtomicU64 = AtomicU64::new(0x9e37_79b9_7f4a_7c15);
 const BEGIN_SECONDS: i64 = 1_750_000_000;
 /// The exit code of a simulation in which nothing can happen any more.
 pub(crate) const STANDSTILL: i32 = 86;
+/// What [`wait_for_child`] answers for a process that has used up its processor time.
+pub(crate) const SPINNING: i32 = -libc::SIGXCPU;
 
 /// The simulated time since the beginning, in microseconds.
 pub(crate) fn now_micros() -> u64 {
@@ -99,6 +101,13 @@ pub(crate) fn fork() -> std::io::Result<Option<i32>> {
         0 => Ok(None),
         child => Ok(Some(child)),
     }
+}
+
+/// Has the kernel end this process with [`SPINNING`] after so many seconds of real processor time.
+pub(crate) fn limit_processor_time(seconds: u64) {
+    let limit = libc::rlimit { rlim_cur: seconds, rlim_max: seconds + 1 };
+    // SAFETY: `limit` is only read.
+    unsafe { libc::setrlimit(libc::RLIMIT_CPU, &raw const limit) };
 }
 
 /// Waits until a child has ended: its id and its exit code (its signal, negative, if there was one).

@@ -138,6 +138,12 @@ fn replicated_seeds_pass() {
     }
 }
 
+/// In this seed a vote stays undecided while a move waits for an index feed.
+#[test]
+fn a_move_that_waits_for_a_feed_does_not_spin() {
+    passes("--from 19034 --seeds 1 --cluster growing");
+}
+
 #[test]
 fn a_replicated_seed_is_the_same_each_time() {
     passes("--seeds 2 --twice --cluster growing");

@@ -7,6 +7,7 @@
 //! old map is refused. It begins again from its saved position, and sends what the watermarks lack.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::objects::rebalancing::Handover;
@@ -22,6 +23,8 @@ use crate::index::feed_target::{SOURCE_SHARD, mark_records};
 use crate::index::watermarks::{Gap, Mark};
 
 const SHARD: ShardId = ShardId(0);
+/// An undecided vote holds a feed back however often it steps, so it is not hurried more often than this.
+const HURRY_PAUSE: Duration = Duration::from_millis(2);
 
 fn delivered_key(index: RelationId) -> Bytes {
     [b"index_delivered/".as_slice(), &index.0.to_be_bytes()].concat().into()
@@ -43,10 +46,14 @@ impl Core {
             return Ok(Timestamp::MIN);
         }
         let (now, mut progress) = (self.timestamp().await?, self.feeds.progress.subscribe());
+        let mut earliest = tokio::time::Instant::now();
         while !indexes.iter().all(|index| self.feeds.reached(*index).is_some_and(|reached| reached.watermark >= now)) {
-            indexes.iter().for_each(|index| self.feeds.hurry(*index));
+            if tokio::time::Instant::now() >= earliest {
+                indexes.iter().for_each(|index| self.feeds.hurry(*index));
+                earliest = tokio::time::Instant::now() + HURRY_PAUSE;
+            }
             // The sender lives as long as this worker.
-            _ = progress.changed().await;
+            _ = tokio::time::timeout(HURRY_PAUSE, progress.changed()).await;
         }
         Ok(now)
     }
