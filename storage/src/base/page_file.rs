@@ -42,6 +42,9 @@ const CHECKSUM_BYTES: usize = 4;
 /// The pages whose checksums fill one block.
 const STRIPE: u64 = PAGE / CHECKSUM_BYTES as u64;
 
+/// Pages are synced in portions of this size, because the syncs of commits wait behind a large one.
+const DIRTY_BYTES_MAX: u64 = 1 << 20;
+
 /// A base file, as redb sees it.
 #[derive(Debug)]
 pub(super) struct PageFile {
@@ -63,6 +66,8 @@ pub(super) struct PageFile {
 struct Extents {
     written: u64,
     synced: u64,
+    /// Bytes of pages that were written since the last sync of any kind.
+    dirty: u64,
 }
 
 #[derive(Debug)]
@@ -137,7 +142,7 @@ impl PageFile {
     }
 
     fn new(file: Arc<dyn DiskFile>, path: Arc<Path>, header: Header, len: u64) -> Self {
-        let writing = Mutex::new(Extents { written: len, synced: header.extent });
+        let writing = Mutex::new(Extents { written: len, synced: header.extent, dirty: 0 });
         let state = State { header, is_header_changed: false, checksums: BTreeMap::new(), detached: None, failure: None, is_closed: false };
         Self { file, path, is_plain: false, invalid_headers: Vec::new(), writing, state: RwLock::new(state), visited: None }
     }
@@ -320,6 +325,11 @@ impl PageFile {
                 block[checksum_place(first)..][..sums.len()].copy_from_slice(&sums);
             }
             (first, bytes) = (first + (run.len() / PAGE_BYTES) as u64, rest);
+            extents.dirty += run.len() as u64;
+            if extents.dirty >= DIRTY_BYTES_MAX {
+                self.file.sync_data()?;
+                extents.dirty = 0;
+            }
         }
         Ok(())
     }
@@ -349,7 +359,7 @@ impl PageFile {
             Header::blocks(header.sequence).iter().try_for_each(|block| self.write_at(extents, &encoded, block * PAGE))?;
         }
         self.file.sync_data()?;
-        extents.synced = extents.written;
+        (extents.synced, extents.dirty) = (extents.written, 0);
         let mut state = self.state.write();
         state.checksums.clear();
         if let Some(header) = header {
@@ -374,7 +384,7 @@ impl PageFile {
             self.sync_with(extents)?;
             if end < extents.written {
                 self.file.set_len(end)?;
-                *extents = Extents { written: end, synced: end };
+                *extents = Extents { written: end, synced: end, dirty: 0 };
             }
             Ok(())
         });
