@@ -1,5 +1,6 @@
 //! What one statement carries through planning and execution.
 
+use rpc::reads::Span;
 use std::fmt;
 use std::sync::Arc;
 
@@ -16,6 +17,8 @@ use crate::read_log::ReadLog;
 
 /// How long a statement waits for an asynchronous index before it reads the table instead.
 const INDEX_WAIT_MS: u32 = 2_000;
+/// A read of more spans of an asynchronous index waits for the whole index.
+const PROBED_SPANS_MAX: usize = 64;
 
 /// A statement's surroundings. Found in DataFusion's session config as an extension.
 #[derive(Clone)]
@@ -79,7 +82,8 @@ impl Reader<'_> {
     }
 
     /// Whether the partitions of an index in these groups may answer the statement: an asynchronous index must have caught up.
-    pub async fn is_fresh(&self, index: &Index, groups: Vec<GroupId>) -> Result<bool, Report> {
+    /// A group may come with the only entries that are read there.
+    pub async fn is_fresh(&self, index: &Index, groups: Vec<(GroupId, Option<Vec<Span>>)>) -> Result<bool, Report> {
         if !index.is_asynchronous() {
             return Ok(true);
         }
@@ -101,12 +105,11 @@ impl Reader<'_> {
         };
         // However old its entries may be, it must have been complete once.
         let at = at.max(Timestamp(Timestamp::MIN.0 + 1));
-        for group in groups {
-            if !self.directory.leader(group)?.index_fresh(self.catalog.version(), index.oid, index.storage, at, INDEX_WAIT_MS).await? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+        let asked = groups.into_iter().map(|(group, keys)| async move {
+            let keys = keys.filter(|keys| keys.len() <= PROBED_SPANS_MAX);
+            self.directory.leader(group)?.index_fresh(self.catalog.version(), index.oid, index.storage, at, INDEX_WAIT_MS, keys).await
+        });
+        Ok(!futures::future::try_join_all(asked).await?.contains(&false))
     }
 }
 

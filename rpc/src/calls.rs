@@ -10,7 +10,7 @@ use crate::error::RpcError;
 use crate::handover_api::{HandoverReply, HandoverRequest};
 use crate::host_api::Members;
 use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
-use crate::reads::{ReadRequest, ReadResponse};
+use crate::reads::{ReadRequest, ReadResponse, Span};
 use crate::upkeep_api::{UpkeepReply, UpkeepRequest};
 use crate::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
@@ -109,7 +109,7 @@ calls! {
     VoteOf vote_of(transaction: TransactionId) -> Vote;
     KeepAlive keep_alive(transactions: Vec<TransactionId>) -> ();
     IndexFeed index_feed(request: IndexFeedRequest) -> Timestamp;
-    IndexFresh index_fresh(version: CatalogVersion, index: Oid, storage: RelationId, at: Timestamp, wait_ms: u32) -> bool;
+    IndexFresh index_fresh(version: CatalogVersion, index: Oid, storage: RelationId, at: Timestamp, wait_ms: u32, keys: Option<Vec<Span>>) -> bool;
     IndexLag index_lag() -> Vec<IndexLag>;
     BuildIndex build_index(catalog_version: CatalogVersion, index: Oid) -> Result<u64, WriteOutcome>;
     Handover handover(request: HandoverRequest) -> HandoverReply;

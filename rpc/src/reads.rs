@@ -42,6 +42,17 @@ pub struct Span {
     pub end: SpanEnd,
 }
 
+impl Span {
+    /// Whether a key of its relation is in it.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        match &self.end {
+            SpanEnd::Key => *key == self.lo,
+            SpanEnd::Before(hi) => *self.lo <= *key && *key < **hi,
+            SpanEnd::Open => *self.lo <= *key,
+        }
+    }
+}
+
 /// Where a span ends.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum SpanEnd {

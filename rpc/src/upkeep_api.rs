@@ -4,6 +4,7 @@ use bytes::Bytes;
 use common::ids::{CatalogVersion, Oid, PartitionId, RelationId, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use crate::reads::Span;
 use crate::worker_api::{PartitionRef, ReadContext};
 
 /// One call, since protocol 4. Each can be repeated.
@@ -13,8 +14,9 @@ pub enum UpkeepRequest {
     Load,
     /// Returns when no leader of the group will serve an older version any more.
     Learn { version: CatalogVersion },
-    /// A reader waits for the asynchronous index with that key space: its feed should not pause.
-    Hurry { storage: RelationId },
+    /// A reader waits for the asynchronous index with that key space: its feed should not pause. Since protocol 5 the answer is
+    /// [`UpkeepReply::Untouched`] instead if the reader need not wait for this group.
+    Hurry { storage: RelationId, unless: Option<FeedProbe> },
     /// Waits for the transactions that have written the relation, or locked rows of it, without knowing that version.
     AwaitUsers { version: CatalogVersion, relation: RelationId },
     /// Whether a partition may have changed between a snapshot and the reader's.
@@ -29,12 +31,23 @@ pub enum UpkeepReply {
     Done,
     Load(Vec<LoadSample>),
     HasChanged(bool),
+    /// With the catalog version that knows of all rows that have left the group.
+    Untouched(CatalogVersion),
     /// `next`: where the partition goes on.
     Verified {
         faults: Vec<IndexFault>,
         bytes: u64,
         next: Option<Bytes>,
     },
+}
+
+/// Asks whether the commits in `(after, at]` leave some entries of an asynchronous index as they are.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FeedProbe {
+    pub index: Oid,
+    pub after: Timestamp,
+    pub at: Timestamp,
+    pub keys: Vec<Span>,
 }
 
 /// One request that was sampled.

@@ -42,7 +42,7 @@ use serde::{Deserialize, Serialize};
 use crate::handover_api::{HandoverReply, HandoverRequest};
 use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockWaiter, WaitTicket};
 pub use crate::locks::{LockMode, LockWait, WaitLimit};
-use crate::reads::{ReadRequest, ReadResponse};
+use crate::reads::{ReadRequest, ReadResponse, Span};
 use crate::upkeep_api::{UpkeepReply, UpkeepRequest};
 
 /// The answer to a call: an error is what the client may see.
@@ -537,8 +537,16 @@ pub trait WorkerApi: Send + Sync {
     /// Takes a batch of an asynchronous index's changes; answers the watermark that is durable now.
     async fn index_feed(&self, request: IndexFeedRequest) -> Answer<Timestamp>;
     /// Waits until the index partitions that this group owns have seen every source up to `at`, at most `wait_ms`; answers whether they have. The
-    /// answer is about the entries in `storage`: it is `false` once the index has another key space.
-    async fn index_fresh(&self, version: CatalogVersion, index: Oid, storage: RelationId, at: Timestamp, wait_ms: u32) -> Answer<bool>;
+    /// answer is about the entries in `storage`: it is `false` once the index has another key space. With `keys`, since protocol 5, it is only about those entries.
+    async fn index_fresh(
+        &self,
+        version: CatalogVersion,
+        index: Oid,
+        storage: RelationId,
+        at: Timestamp,
+        wait_ms: u32,
+        keys: Option<Vec<Span>>,
+    ) -> Answer<bool>;
     /// How far asynchronous indexes are behind the partitions that this group owns.
     async fn index_lag(&self) -> Answer<Vec<IndexLag>>;
     /// Builds a new local index over the rows of the partitions that this group owns (idempotent); answers the number of entries, or the

@@ -9,7 +9,7 @@ use rpc::directory::WorkerDirectory;
 use rpc::error::RpcError;
 use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
-use rpc::reads::{ReadRequest, ReadResponse};
+use rpc::reads::{ReadRequest, ReadResponse, Span};
 use rpc::upkeep_api::{UpkeepReply, UpkeepRequest};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
@@ -216,8 +216,16 @@ impl WorkerApi for Client {
         self.call("index_feed", |worker| async move { worker.index_feed(request).await }).await
     }
 
-    async fn index_fresh(&self, version: CatalogVersion, index: Oid, storage: RelationId, at: Timestamp, wait_ms: u32) -> Answer<bool> {
-        self.call("index_fresh", move |worker| async move { worker.index_fresh(version, index, storage, at, wait_ms).await }).await
+    async fn index_fresh(
+        &self,
+        version: CatalogVersion,
+        index: Oid,
+        storage: RelationId,
+        at: Timestamp,
+        wait_ms: u32,
+        keys: Option<Vec<Span>>,
+    ) -> Answer<bool> {
+        self.call("index_fresh", move |worker| async move { worker.index_fresh(version, index, storage, at, wait_ms, keys).await }).await
     }
 
     async fn index_lag(&self) -> Answer<Vec<IndexLag>> {

@@ -24,10 +24,7 @@ impl Core {
         match request {
             UpkeepRequest::Load => Ok(UpkeepReply::Load(self.activity.recent(self.clock.monotonic()))),
             UpkeepRequest::Learn { version } => self.learn(version).await.map(|()| UpkeepReply::Done),
-            UpkeepRequest::Hurry { storage } => {
-                self.feeds.hurry(storage);
-                Ok(UpkeepReply::Done)
-            }
+            UpkeepRequest::Hurry { storage, unless } => Ok(self.hurry_feed(storage, unless).await),
             UpkeepRequest::AwaitUsers { version, relation } => self.await_users(version, relation).await.map(|()| UpkeepReply::Done),
             UpkeepRequest::HasChanged { context, relation, partition, since } => {
                 self.has_changed(context, relation, partition, since).await.map(UpkeepReply::HasChanged)

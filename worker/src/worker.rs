@@ -15,7 +15,7 @@ use rpc::catalog_api::CatalogApi;
 use rpc::directory::WorkerDirectory;
 use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
-use rpc::reads::{ReadRequest, ReadResponse};
+use rpc::reads::{ReadRequest, ReadResponse, Span};
 use rpc::upkeep_api::{UpkeepReply, UpkeepRequest};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
@@ -291,8 +291,16 @@ impl WorkerApi for Worker {
         Ok(self.core.take_feed(request).await?)
     }
 
-    async fn index_fresh(&self, version: CatalogVersion, index: Oid, storage: RelationId, at: Timestamp, wait_ms: u32) -> Answer<bool> {
-        Ok(self.core.index_fresh(version, index, storage, at, wait_ms).await?)
+    async fn index_fresh(
+        &self,
+        version: CatalogVersion,
+        index: Oid,
+        storage: RelationId,
+        at: Timestamp,
+        wait_ms: u32,
+        keys: Option<Vec<Span>>,
+    ) -> Answer<bool> {
+        Ok(self.core.index_fresh(version, index, storage, at, wait_ms, keys).await?)
     }
 
     async fn index_lag(&self) -> Answer<Vec<IndexLag>> {

@@ -178,7 +178,7 @@ pub fn repartitioned(table: &str) -> Report {
 /// Whether an access may answer the statement.
 async fn is_usable(way: &Access, table: &Table, statement: &StatementContext) -> Result<bool> {
     let (Structure::LocalIndex(index) | Structure::GlobalIndex(index)) = &way.structure else { return Ok(true) };
-    let (reader, groups) = (statement.reader(), way.groups.iter().map(|pieces| pieces.group).collect());
+    let (reader, groups) = (statement.reader(), way.groups.iter().map(|pieces| (pieces.group, None)).collect());
     if statement.avoided_indexes.contains(&index.oid) || reader.is_older_than(index, table) {
         return Ok(false);
     }

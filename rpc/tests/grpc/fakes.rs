@@ -297,7 +297,15 @@ impl WorkerApi for FakeWorker {
         Ok(request.up_to)
     }
 
-    async fn index_fresh(&self, _: CatalogVersion, _: Oid, _: RelationId, _: Timestamp, wait_ms: u32) -> Answer<bool> {
+    async fn index_fresh(
+        &self,
+        _: CatalogVersion,
+        _: Oid,
+        _: RelationId,
+        _: Timestamp,
+        wait_ms: u32,
+        _: Option<Vec<rpc::reads::Span>>,
+    ) -> Answer<bool> {
         Ok(wait_ms > 0)
     }
 

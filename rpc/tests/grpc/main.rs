@@ -143,8 +143,8 @@ async fn reads_cross_the_network() {
     let sizes = client.sizes(vec![(RelationId(8), PartitionId(7)), (RelationId(9), PartitionId(1))]).await.unwrap();
     assert_eq!(sizes.iter().map(|s| (s.rows, s.bytes)).collect::<Vec<_>>(), [(8, 7), (9, 1)]);
     assert_eq!(client.index_lag().await.unwrap(), vec![fakes::index_lag()]);
-    assert!(client.index_fresh(CatalogVersion(1), Oid(20000), RelationId(9), Timestamp(1), 500).await.unwrap());
-    assert!(!client.index_fresh(CatalogVersion(1), Oid(20000), RelationId(9), Timestamp(1), 0).await.unwrap());
+    assert!(client.index_fresh(CatalogVersion(1), Oid(20000), RelationId(9), Timestamp(1), 500, None).await.unwrap());
+    assert!(!client.index_fresh(CatalogVersion(1), Oid(20000), RelationId(9), Timestamp(1), 0, None).await.unwrap());
     node.stop().await;
 }
 

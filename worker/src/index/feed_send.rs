@@ -148,7 +148,8 @@ impl Sender {
         let sent = taken.into_iter().map(|(owner, mut watermark, mut rest)| async move {
             while !rest.is_empty() {
                 let message = cut(&mut rest);
-                watermark = this.deliver(owner, IndexFeedRequest { changes: message, ..this.request(watermark, watermark) }).await?;
+                let reached = up_to.filter(|_| rest.is_empty()).map_or(watermark, |up_to| up_to.max(watermark));
+                watermark = this.deliver(owner, IndexFeedRequest { changes: message, ..this.request(watermark, reached) }).await?;
             }
             if let Some(up_to) = up_to.filter(|up_to| *up_to > watermark) {
                 watermark = this.deliver(owner, this.request(watermark, up_to)).await?;

@@ -280,7 +280,9 @@ impl Feed {
             for reread in rereads {
                 self.read_again(&reread, &target, sender).await?;
             }
-            sender.send(None).await?;
+            if log.position() < end {
+                sender.send(None).await?;
+            }
         }
         sender.send(Some(closing.min(log.below_votes()))).await?;
         self.note_reached(log, sender);

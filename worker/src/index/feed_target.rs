@@ -19,9 +19,11 @@ use catalog::state::CatalogState;
 use common::ids::{CatalogVersion, GroupId, Oid, RelationId, ShardId, Timestamp};
 use futures::FutureExt;
 use futures::future::join_all;
-use rpc::upkeep_api::UpkeepRequest;
+use rpc::reads::Span;
+use rpc::upkeep_api::{FeedProbe, UpkeepReply, UpkeepRequest};
 use rpc::worker_api::IndexFeedRequest;
 use storage::{Change, Frame, Record};
+use tokio::sync::watch;
 
 use crate::commit::Job;
 use crate::core::Core;
@@ -164,10 +166,13 @@ impl Core {
         storage: RelationId,
         at: Timestamp,
         wait_ms: u32,
+        keys: Option<Vec<Span>>,
     ) -> Result<bool> {
         let limit = Duration::from_millis(u64::from(wait_ms)).min(FRESH_WAIT_MAX);
         let _known = self.state(version).await?;
         let mut moved = self.marks.moved.subscribe();
+        // The sources that have no changes of these keys to send.
+        let (vouch, mut vouched) = watch::channel(BTreeSet::new());
         let fresh = async {
             loop {
                 self.pass_gates(|gate| gate.seal.relations.contains(&storage)).await?;
@@ -176,31 +181,41 @@ impl Core {
                 if index.storage != storage || has_moved(&state, storage, version) {
                     return Ok(false);
                 }
-                let marks: Vec<Mark> = self.sources(&state, &index).into_iter().map(|source| self.mark(index.storage, source)).collect();
-                if marks.iter().all(|mark| mark.watermark >= at) {
+                let is_ready = |source| self.mark(storage, source).watermark >= at || vouched.borrow().contains(&source);
+                if self.sources(&state, &index).into_iter().all(is_ready) {
                     // A group whose rows have left may have fed this snapshot.
                     let mut gaps = state.groups().map(|group| self.mark(storage, (group.id, SOURCE_SHARD)).gap);
                     return Ok(!gaps.any(|gap| gap.has(at, self.engine.oldest_snapshot())));
                 }
-                // The sender lives as long as this worker.
-                let _moved = moved.changed().await;
+                // Both senders outlive this loop.
+                tokio::select! { biased; _ = moved.changed() => {}, _ = vouched.changed() => {} }
             }
         };
-        let hurried = self.hurry_sources(index, at).then(|()| std::future::pending());
+        let hurried = self.hurry_sources(index, at, keys, &vouch).then(|()| std::future::pending());
         let fresh = async {
             tokio::select! { biased; fresh = fresh => fresh, never = hurried => never }
         };
         tokio::time::timeout(limit, fresh).await.unwrap_or(Ok(false))
     }
 
-    /// Ends the pauses of the feeds that have not reached a timestamp. One that does not hear of it goes on by itself.
-    async fn hurry_sources(&self, index: Oid, at: Timestamp) {
+    /// Ends the pauses of the feeds that have not reached a timestamp, unless they vouch for the keys. One that does not hear of it goes on by itself.
+    async fn hurry_sources(&self, index: Oid, at: Timestamp, keys: Option<Vec<Span>>, vouch: &watch::Sender<BTreeSet<Source>>) {
         let state = self.cache.current();
-        let Some(index) = state.index(index) else { return };
-        let (sources, storage) = (self.sources(&state, &index), index.storage);
-        let behind = sources.into_iter().filter(|source| self.mark(storage, *source).watermark < at);
-        join_all(behind.map(|(group, _)| async move { self.directory.leader(group)?.upkeep(UpkeepRequest::Hurry { storage }).await }))
-            .await;
+        let Some(known) = state.index(index) else { return };
+        let (storage, keys) = (known.storage, &keys);
+        let marks = self.sources(&state, &known).into_iter().map(|source| (source, self.mark(storage, source).watermark));
+        let hurried = marks.filter(|(_, after)| *after < at).map(|(source, after)| async move {
+            // Before its first watermark the index is not complete.
+            let unless = keys.clone().filter(|_| after > Timestamp::MIN).map(|keys| FeedProbe { index, after, at, keys });
+            if let UpkeepReply::Untouched(version) =
+                self.directory.leader(source.0)?.upkeep(UpkeepRequest::Hurry { storage, unless }).await?
+            {
+                self.state(version).await?;
+                vouch.send_modify(|vouched| _ = vouched.insert(source));
+            }
+            Ok::<_, WorkerError>(())
+        });
+        join_all(hurried).await;
     }
 
     /// The sources that feed this worker's part of an index: none, when it has no part.

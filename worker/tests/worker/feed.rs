@@ -18,7 +18,7 @@ async fn fresh(cluster: &Cluster, index: &Index, at: Timestamp, workers: u32) {
     for number in 1..=workers {
         let mut is_fresh = false;
         for _ in 0..10 {
-            is_fresh = cluster.worker(number).index_fresh(cluster.version(), index.oid, index.storage, at, 2_000).await.unwrap();
+            is_fresh = cluster.worker(number).index_fresh(cluster.version(), index.oid, index.storage, at, 2_000, None).await.unwrap();
             if is_fresh {
                 break;
             }
@@ -120,14 +120,36 @@ async fn transactions_are_fed_when_they_are_decided() {
         at = at.max(vote);
     }
     let voted = cluster.now().await;
-    let held_up = first.index_fresh(cluster.version(), index.oid, index.storage, voted, 300).await.unwrap();
+    let held_up = first.index_fresh(cluster.version(), index.oid, index.storage, voted, 300, None).await.unwrap();
     assert!(!held_up, "a vote without a decision holds the closed timestamp back");
+    let held_up = first.index_fresh(cluster.version(), index.oid, index.storage, voted, 300, Some(Vec::new())).await.unwrap();
+    assert!(!held_up, "also for a reader of some entries");
     keeping.abort();
     for worker in [&first, &second] {
         worker.decide(open, Outcome::Committed(at)).await.unwrap();
     }
     fresh(&cluster, &index, voted, 2).await;
     assert_eq!(check(&cluster, &table, &index, voted).await, 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reader_of_some_entries_waits_for_their_changes() {
+    let cluster = Cluster::start(2).await;
+    let table = cluster.table(2).await;
+    let index = cluster.index(&table, false, Some(Maintenance::Async)).await;
+    fresh(&cluster, &index, cluster.now().await, 2).await;
+    let map = cluster.map(index.storage);
+    let (group, partition) =
+        map.partitions.first().map(|first| (first.group, PartitionRef { id: first.id, epoch: first.epoch, shard: first.shard })).unwrap();
+    let all = || Some(vec![rpc::reads::Span { partition, lo: Bytes::new(), end: rpc::reads::SpanEnd::Open }]);
+    for id in 0..40 {
+        cluster.insert(&table, id * 50, Some(id as i32)).await;
+        let at = cluster.now().await;
+        for worker in [group.0, 3 - group.0] {
+            assert!(cluster.worker(worker).index_fresh(cluster.version(), index.oid, index.storage, at, 20_000, all()).await.unwrap());
+        }
+        assert_eq!(check(&cluster, &table, &index, at).await, id as usize + 1);
+    }
 }
 
 /// As when ALTER TABLE writes a table anew: the index takes over the entries that another one was made for.
@@ -244,8 +266,8 @@ async fn the_log_is_let_go_while_an_owner_is_away_and_the_index_is_rebuilt() {
         // Only a timestamp after the rebuild's snapshot is fresh.
         let is_fresh = async |at| {
             let (first, second) = (cluster.worker(1), cluster.worker(2));
-            first.index_fresh(cluster.version(), index.oid, index.storage, at, 2_000).await.unwrap()
-                && second.index_fresh(cluster.version(), index.oid, index.storage, at, 2_000).await.unwrap()
+            first.index_fresh(cluster.version(), index.oid, index.storage, at, 2_000, None).await.unwrap()
+                && second.index_fresh(cluster.version(), index.oid, index.storage, at, 2_000, None).await.unwrap()
         };
         until(async || is_fresh(cluster.now().await).await).await;
         cluster.put(&table, here, Some(row(here, Some(999), "")), Precondition::None).await;
@@ -280,5 +302,5 @@ async fn the_feed_of_another_key_space_moves_no_watermark() {
         ends_rebuild: false,
     };
     assert!(worker.index_feed(request).await.is_err());
-    assert!(!worker.index_fresh(cluster.version(), index.oid, old, at, 0).await.unwrap());
+    assert!(!worker.index_fresh(cluster.version(), index.oid, old, at, 0, None).await.unwrap());
 }

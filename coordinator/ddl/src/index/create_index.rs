@@ -471,7 +471,7 @@ async fn async_entries(session: &SessionState, state: &CatalogState, index: &Ind
     let now = session.coordinator.timestamp().await?;
     for group in owners(state, [index.storage]) {
         let mut attempts = 0;
-        while !session.coordinator.leader(group)?.index_fresh(state.version(), index.oid, index.storage, now, FRESH_WAIT_MS).await? {
+        while !session.coordinator.leader(group)?.index_fresh(state.version(), index.oid, index.storage, now, FRESH_WAIT_MS, None).await? {
             attempts += 1;
             if attempts >= FRESH_ATTEMPTS {
                 return Err(Report::new(SqlState::QUERY_CANCELED, format!("index \"{}\" did not become complete in time", index.name)));

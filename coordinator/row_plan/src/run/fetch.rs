@@ -74,9 +74,9 @@ impl Run<'_> {
         let order = ReadOrder { ignored: u8::try_from(ignored).unwrap_or(0), reverse: read.order.reverse };
         let asked = Asked { relation: structure.cut_by, source, order, limit };
         if let Some(index) = structure.index.as_ref().filter(|index| index.is_asynchronous()) {
-            let mut groups: Vec<GroupId> = lookups.iter().flatten().map(|(group, _)| *group).collect();
-            groups.sort_unstable();
-            groups.dedup();
+            let mut groups: BTreeMap<GroupId, Vec<Span>> = BTreeMap::new();
+            lookups.iter().flatten().for_each(|(group, span)| groups.entry(*group).or_default().push(span.clone()));
+            let groups = groups.into_iter().map(|(group, spans)| (group, Some(spans))).collect();
             if !Box::pin(self.execution.reader.is_fresh(index, groups)).await.map_err(failed)? {
                 self.refused_index = Some(index.oid);
                 return Err(Stop::Unsuited);

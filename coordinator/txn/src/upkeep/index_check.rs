@@ -106,7 +106,7 @@ impl Coordinator {
     async fn snapshot_with(&self, state: &CatalogState, index: &Index) -> Result<Arc<Snapshot>, Report> {
         let snapshot = self.snapshots.keep(self.timestamp().await?);
         for group in owners(state, index.is_asynchronous().then_some(index.storage)) {
-            if !self.leader(group)?.index_fresh(state.version(), index.oid, index.storage, snapshot.at(), FRESH_WAIT_MS).await? {
+            if !self.leader(group)?.index_fresh(state.version(), index.oid, index.storage, snapshot.at(), FRESH_WAIT_MS, None).await? {
                 let message = format!("index \"{}\" has not caught up with its table", index.name);
                 return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint("See partita.index_lag."));
             }
