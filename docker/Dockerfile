@@ -18,11 +18,11 @@ WORKDIR /var/lib/partita
 # A volume that is mounted here takes over the directory's owner.
 RUN mkdir -m 700 data
 VOLUME /var/lib/partita/data
-ENV PARTITA_DATA=/var/lib/partita/data PARTITA_LISTEN=0.0.0.0:5432
+ENV PARTITA_DATA=/var/lib/partita/data PARTITA_LISTEN=0.0.0.0:5432 PARTITA_HTTP=7480
 EXPOSE 5432 7400
 # SIGTERM closes the storage; a checkpoint may take a while.
 STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=5s --timeout=3s --start-period=30s CMD ["healthy", "client", "5432"]
+HEALTHCHECK --interval=5s --timeout=4s --start-period=30s CMD ["healthy", "ready"]
 # The process handles signals and starts no others, so that it can be the first one.
 ENTRYPOINT ["partita"]
 CMD ["start"]

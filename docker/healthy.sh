@@ -1,12 +1,19 @@
 #!/bin/bash
-# Whether a node answers: healthy client PORT (PostgreSQL's port of `start`, `node` and `coordinator`), healthy node PORT (calls between nodes).
+# Whether a node answers: healthy ready|health [PORT] (the probe of that name, by default at the port of PARTITA_HTTP),
+# healthy client PORT (PostgreSQL's port of `start`, `node` and `coordinator`), healthy node PORT (calls between nodes).
 set -u
 kind=$1
-port=$2
+http=${PARTITA_HTTP:-}
+port=${2:-${http##*:}}
 
 # A node may listen before it serves, so that a connection alone says nothing: it must speak.
 exec 3<>"/dev/tcp/127.0.0.1/$port" || exit 1
 case $kind in
+ready | health)
+    printf 'GET /%s HTTP/1.0\r\n\r\n' "$kind" >&3
+    read -r -t 3 -u 3 _ status _
+    [ "${status:-}" = 200 ]
+    ;;
 client)
     # SSLRequest: 8 bytes long, code 80877103. The answer is one letter.
     printf '\x00\x00\x00\x08\x04\xd2\x16\x2f' >&3
@@ -20,7 +27,7 @@ node)
     [ "$answer" = 04 ]
     ;;
 *)
-    echo "usage: healthy client|node PORT" >&2
+    echo "usage: healthy ready|health|client|node [PORT]" >&2
     exit 2
     ;;
 esac

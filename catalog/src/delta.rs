@@ -31,7 +31,7 @@ pub struct Delta {
 }
 
 /// One object that is new, changed or removed.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Entry {
     pub key: String,
     /// `None` for a removal.
@@ -92,7 +92,8 @@ kinds! {
     "pending_table" pending_tables, "sequence" sequences, "view" views,
     "comment" comments, "type" types, "collation" collations, "routine" routines, "operator" operators, "cast" casts, "database" databases,
     "role" roles, "rights" rights, "login_settings" login_settings, "default_privileges" default_privileges, "policy" policies,
-    "statistics" statistics, "coordinator" coordinators, "plan" plans, "steps" steps, "handover" handovers, "former" formers
+    "statistics" statistics, "coordinator" coordinators, "plan" plans, "steps" steps, "handover" handovers, "former" formers,
+    "hold" holds, "restore" restores
 }
 
 fn between(from: &Contents, to: &Contents) -> Delta {
@@ -104,10 +105,12 @@ fn applied(old: &Contents, delta: &Delta) -> Result<Contents, CatalogError> {
         return Err(CatalogError::Stale { proposed_on: delta.from, current: old.version });
     }
     let mut contents = Contents { version: delta.version, schema_version: delta.schema_version, made_at: delta.made_at, ..old.clone() };
-    for entry in &delta.entries {
-        apply_entry(&mut contents, entry).map_err(|message| CatalogError::Storage { path: entry.key.clone(), message })?;
-    }
-    Ok(contents)
+    apply_entries(&mut contents, &delta.entries).map(|()| contents)
+}
+
+pub(crate) fn apply_entries(contents: &mut Contents, entries: &[Entry]) -> Result<(), CatalogError> {
+    let unreadable = |entry: &Entry, message| CatalogError::Storage { path: entry.key.clone(), message };
+    entries.iter().try_for_each(|entry| apply_entry(contents, entry).map_err(|message| unreadable(entry, message)))
 }
 
 /// The id in an entry's key.

@@ -66,6 +66,16 @@ pub enum CatalogError {
     OutOfIds,
     #[error("composite type {0} cannot be made a member of itself")]
     MemberOfItself(String),
+    #[error("a transaction is committing its schema changes")]
+    Preparing,
+    #[error("worker {0} runs an earlier release, which has no backups")]
+    OldWorker(WorkerId),
+    #[error("a backup is restored only into a new cluster, and this one has or had objects of its own")]
+    NotNew,
+    #[error("the cluster is being restored from {0}")]
+    Restoring(String),
+    #[error("there are {0} backups with a hold already")]
+    TooManyHolds(usize),
 }
 
 /// Why a node and the catalog do not fit together. The node must stop.
@@ -103,8 +113,8 @@ impl SqlError for CatalogError {
             Self::NeededWorker { .. } => SqlState::OBJECT_IN_USE,
             Self::Moved => NOT_LEADER,
             Self::SchemaNotEmpty(_) => SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
-            Self::Stale { .. } | Self::Discarded | Self::ChangedGroup(_) => SqlState::SERIALIZATION_FAILURE,
-            Self::NoWorkers => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            Self::Stale { .. } | Self::Preparing | Self::Discarded | Self::ChangedGroup(_) => SqlState::SERIALIZATION_FAILURE,
+            Self::NoWorkers | Self::OldWorker(_) | Self::NotNew | Self::Restoring(_) => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             Self::TooSlow(_) => SqlState::CONNECTION_FAILURE,
             Self::Malformed(_) => SqlState::INTERNAL_ERROR,
             Self::Io { source, .. } if matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
@@ -115,7 +125,7 @@ impl SqlError for CatalogError {
             Self::Storage { .. } | Self::Damaged { .. } => SqlState::DATA_CORRUPTED,
             Self::Format { .. } | Self::Mismatch(_) => MISMATCH,
             Self::MemberOfItself(_) => SqlState::INVALID_TABLE_DEFINITION,
-            Self::OutOfIds | Self::TooManyPlans(_) => SqlState::PROGRAM_LIMIT_EXCEEDED,
+            Self::OutOfIds | Self::TooManyPlans(_) | Self::TooManyHolds(_) => SqlState::PROGRAM_LIMIT_EXCEEDED,
         }
     }
 

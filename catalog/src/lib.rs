@@ -9,6 +9,7 @@
 //! | [`dependencies`] | what a bound statement depends on, so that a cached statement need not hold a state |
 //! | [`placement`] | partition maps for new relations |
 //! | [`rebalance`] | makes and runs the plans that move, split and merge partitions |
+//! | [`backup`] | the catalog as a backup has it, its history, and the calls of backups and restores |
 //! | [`service`] | what a catalog node does: accept proposals, serve watchers, hand out timestamps and ids, register nodes |
 //! | [`oracle`], [`sequences`] | timestamps and sequence values, which are stored outside the state |
 //! | [`store`] | the catalog node's disk (redb); every change is durable before it is visible |
@@ -17,6 +18,7 @@
 //! Invariant: a state never changes; a change creates a new one with the next version. Readers hold a snapshot by `Arc` and take no lock.
 //! States share what they have in common, and no step from one to the next scans the objects that it leaves alone.
 
+pub mod backup;
 pub mod client;
 pub mod delta;
 pub mod dependencies;

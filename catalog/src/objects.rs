@@ -5,6 +5,7 @@
 //!
 //! SQL expressions (defaults, checks) are stored as SQL text, as PostgreSQL deparses them; whoever needs one binds it once per catalog version.
 
+pub mod backups;
 pub mod databases;
 pub mod declarative_partitions;
 pub mod operators;

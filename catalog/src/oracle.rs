@@ -17,6 +17,10 @@ const COUNTER_BITS: u32 = 10;
 /// How far ahead the mark is stored: ten seconds.
 pub(crate) const WINDOW: u64 = 10_000_000 << COUNTER_BITS;
 
+/// While the oracle is ahead of the clock, it keeps one reading for each interval of this length, and no more than cover a window.
+const READING_MICROS: i64 = 250;
+const READINGS_MAX: usize = 50_000;
+
 /// Hands out timestamps.
 #[derive(Debug)]
 pub struct Oracle {
@@ -30,18 +34,21 @@ struct OracleState {
     last: u64,
     /// Nothing at or above this may be given out yet.
     mark: u64,
+    /// See [`crate::backup::Revision::readings`].
+    readings: Vec<(i64, Timestamp)>,
 }
 
 impl Oracle {
     /// An oracle that begins above everything that was ever given out.
     pub(crate) fn open(store: Arc<dyn Backend>, clock: Arc<dyn Clock>) -> Self {
         let mark = store.mark(Counter::Oracle);
-        Self { store, clock, state: Mutex::new(OracleState { last: mark, mark }) }
+        Self { store, clock, state: Mutex::new(OracleState { last: mark, mark, readings: Vec::new() }) }
     }
 
     /// The first of `count` consecutive timestamps, above all that were given before.
     pub fn take(&self, count: u32) -> Result<Timestamp, CatalogError> {
-        let physical = u64::try_from(self.clock.unix_micros()).unwrap_or(0) << COUNTER_BITS;
+        let now = self.clock.unix_micros();
+        let physical = at_micros(now).0;
         let mut state = self.state.lock();
         let first = physical.max(state.last + 1);
         let last = first + u64::from(count.max(1)) - 1;
@@ -51,7 +58,18 @@ impl Oracle {
             state.mark = mark;
         }
         state.last = last;
+        if physical_micros(Timestamp(last)) - now > READING_MICROS {
+            state.readings.pop_if(|(read, _)| *read / READING_MICROS == now / READING_MICROS);
+            if state.readings.len() < READINGS_MAX {
+                state.readings.push((now, Timestamp(last)));
+            }
+        }
         Ok(Timestamp(first))
+    }
+
+    /// The readings since the last call.
+    pub(crate) fn take_readings(&self) -> Vec<(i64, Timestamp)> {
+        std::mem::take(&mut self.state.lock().readings)
     }
 
     /// Lowers the mark to what was given out, so that the next run does not begin ahead of the clock.

@@ -1,5 +1,6 @@
 //! Partition maps for new relations.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,13 +13,42 @@ use crate::state::CatalogState;
 /// A map for a new relation whose partitions begin at `lowers` (the first one empty): spread over the live groups, and over each group's shards.
 /// `first_id` is the first of as many reserved ids.
 pub fn place(state: &CatalogState, relation: RelationId, lowers: &[Bytes], first_id: u64) -> Result<PartitionMap, CatalogError> {
-    place_in(state, &open_groups(state), relation, lowers, first_id)
+    let groups = open_groups(state);
+    place_in(&groups, &mut loads(state, &groups), relation, lowers, first_id)
 }
 
 /// The same in the *home group*, the oldest live one. Tables that ask for no partitioning begin there, so that an application which has only
 /// such tables commits in one group.
 pub fn place_at_home(state: &CatalogState, relation: RelationId, lowers: &[Bytes], first_id: u64) -> Result<PartitionMap, CatalogError> {
-    place_in(state, open_groups(state).into_iter().min_by_key(|group| group.id).as_slice(), relation, lowers, first_id)
+    let home = open_groups(state).into_iter().min_by_key(|group| group.id);
+    place_in(home.as_slice(), &mut loads(state, home.as_slice()), relation, lowers, first_id)
+}
+
+/// The maps of a `backup` for the groups of this cluster, with their bounds. Relations that were cut alike and lay together stay together.
+/// `first_id` is the first of as many reserved ids as they have partitions.
+pub(crate) fn place_restored(state: &CatalogState, backup: &CatalogState, mut first_id: u64) -> Result<Vec<PartitionMap>, CatalogError> {
+    let groups = open_groups(state);
+    let (mut loads, mut placed, mut maps) = (loads(state, &groups), HashMap::new(), Vec::<PartitionMap>::new());
+    for old in backup.partition_maps() {
+        let places: Vec<_> = old.partitions.iter().map(|partition| (&partition.lower, partition.group, partition.shard)).collect();
+        let lowers: Vec<Bytes> = old.partitions.iter().map(|partition| partition.lower.clone()).collect();
+        let is_unasked = backup.table_of_storage(old.relation).is_some_and(|table| table.partitioning.is_unasked());
+        let mut map = match *placed.entry(places).or_insert(maps.len()) {
+            alike if alike < maps.len() => colocate(&maps[alike], old.relation, first_id),
+            _ if is_unasked && lowers.len() == 1 && !groups.is_empty() => {
+                place_in(&groups[..1], &mut loads[..1], old.relation, &lowers, first_id)?
+            }
+            _ => place_in(&groups, &mut loads, old.relation, &lowers, first_id)?,
+        };
+        map.partitions.iter_mut().zip(&old.partitions).for_each(|(new, old)| new.is_cut_by_policy = old.is_cut_by_policy);
+        first_id += lowers.len() as u64;
+        maps.push(map);
+    }
+    Ok(maps)
+}
+
+fn loads(state: &CatalogState, groups: &[&Arc<Group>]) -> Vec<usize> {
+    groups.iter().map(|group| state.partitions_on(group.id)).collect()
 }
 
 /// The live groups that take new partitions: one for each worker that stays, or else any.
@@ -29,8 +59,8 @@ fn open_groups(state: &CatalogState) -> Vec<&Arc<Group>> {
 }
 
 fn place_in(
-    state: &CatalogState,
     groups: &[&Arc<Group>],
+    loads: &mut [usize],
     relation: RelationId,
     lowers: &[Bytes],
     first_id: u64,
@@ -38,8 +68,7 @@ fn place_in(
     if groups.is_empty() {
         return Err(CatalogError::NoWorkers);
     }
-    let mut loads: Vec<usize> = groups.iter().map(|group| state.partitions_on(group.id)).collect();
-    let owners = partition::balance::place(lowers.len(), &loads);
+    let owners = partition::balance::place(lowers.len(), loads);
     let partitions = lowers.iter().zip(owners).zip(first_id..).map(|((lower, owner), id)| {
         let group = groups[owner];
         let shard = u32::try_from(loads[owner]).unwrap_or(0) % group.shards.max(1);

@@ -1,8 +1,10 @@
 //! What a catalog node does.
 //!
 //! Proposals go one after another: apply, make durable, publish. Everything else reads the published state.
-//! [`workers`] has the workers' registration, [`replicas`] the placement of copies, [`horizon`] the oldest snapshot.
+//! [`workers`] has the workers' registration, [`replicas`] the placement of copies, [`horizon`] the oldest snapshot, and [`backups`] what
+//! backups and restores ask for.
 
+mod backups;
 mod horizon;
 mod replicas;
 mod workers;
@@ -28,6 +30,7 @@ use rpc::worker_api::Answer;
 use tokio::sync::watch;
 use tokio_stream::wrappers::WatchStream;
 
+use self::backups::History;
 use self::horizon::{Horizon, SNAPSHOT_SILENCE};
 
 use self::workers::{Nodes, WORKER_SILENCE};
@@ -87,6 +90,8 @@ pub struct CatalogService {
     runs: HashMap<RunId, CatalogVersion>,
     /// The ids of recent proposals, with their versions, oldest first. Held during each change.
     proposals: Mutex<VecDeque<(u64, CatalogVersion)>>,
+    /// Locked after `proposals`.
+    history: Mutex<History>,
     ids: Mutex<Numbers>,
     session_numbers: Mutex<Numbers>,
     /// Locked before `proposals`.
@@ -123,7 +128,8 @@ impl CatalogService {
         Self::new(backend, stored, clock)
     }
 
-    fn new(store: Arc<dyn Backend>, Stored { state, stands, nodes, runs, mut proposals }: Stored, clock: Arc<dyn Clock>) -> Arc<Self> {
+    fn new(store: Arc<dyn Backend>, stored: Stored, clock: Arc<dyn Clock>) -> Arc<Self> {
+        let Stored { state, stands, nodes, runs, mut proposals, revisions } = stored;
         let state = Arc::new(state);
         proposals.sort_unstable_by_key(|(_, version)| *version);
         Arc::new(Self {
@@ -134,6 +140,7 @@ impl CatalogService {
             unread_below: AtomicU64::new(0),
             runs,
             proposals: Mutex::new(proposals.into()),
+            history: Mutex::new(History::new(revisions)),
             ids: Numbers::new(&*store, Counter::Ids),
             session_numbers: Numbers::new(&*store, Counter::Sessions),
             nodes: Mutex::new(Nodes::new(nodes)),
@@ -203,7 +210,7 @@ impl CatalogService {
             return Ok(current.version());
         }
         let next = Arc::new(current.apply(&changes, self.oracle.take(1)?)?);
-        self.store.save(&current, &next, proposal)?;
+        self.save(&current, &next, proposal)?;
         let version = next.version();
         if proposal != 0 {
             if proposals.len() as u64 >= PROPOSALS_KEPT {
@@ -330,6 +337,9 @@ impl CatalogService {
             if let Err(error) = self.store.repair().and_then(|()| self.save_nodes()) {
                 tracing::warn!(%error, "could not write to the catalog's disk");
             }
+            if let Err(error) = self.expire_holds() {
+                tracing::warn!(%error, "could not end the holds of backups");
+            }
             if let Err(error) = self.forget_silent_coordinators() {
                 tracing::warn!(%error, "could not forget silent coordinators");
             }
@@ -361,7 +371,8 @@ impl CatalogService {
         let newest = self.oracle.take(1).unwrap_or(Timestamp::MIN);
         let horizon = self.horizon.lock().report(now, newest, node, oldest);
         self.unread_below.store(horizon.0, Ordering::Relaxed);
-        horizon.min(self.state().kept_for_handovers())
+        let state = self.state();
+        state.holds().map(|hold| hold.at).fold(horizon.min(state.kept_for_handovers()), Timestamp::min)
     }
 
     /// Nobody has a snapshot below it.
@@ -438,6 +449,10 @@ impl CatalogApi for CatalogService {
 
     async fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answer<Timestamp> {
         Ok(self.note_snapshot(node, oldest))
+    }
+
+    async fn backup(&self, call: Bytes) -> Answer<Bytes> {
+        Ok(crate::backup::encode(&self.backup_call(crate::backup::decode(&call)?)?))
     }
 }
 

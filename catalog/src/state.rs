@@ -11,6 +11,7 @@
 //! | `lookups` | indexed lookups |
 //! | [`pending`] | schema changes of transactions that have not committed |
 //! | [`rebalancing`] | plans, and the partitions that are moving or have moved |
+//! | `backups` | the holds of backups, and a restore in progress |
 //! | [`databases`], `renumbering` | creating, copying and dropping databases |
 //! | `roles`, `policies`, `statistics`, `temporary` | changes and lookups for these kinds of object |
 //!
@@ -20,6 +21,7 @@
 //! its old plan.
 
 pub(crate) mod apply;
+mod backups;
 pub mod changes;
 pub(crate) mod cluster;
 pub(crate) mod collection;

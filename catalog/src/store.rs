@@ -7,6 +7,7 @@
 //! | `stand/OID` | where a sequence stands |
 //! | `node/WORKER` | [`NodeRecord`] |
 //! | `proposal/SLOT` | the id and the version of a recent proposal |
+//! | `revision/VERSION` | a [`crate::backup::Revision`], while a backup holds it |
 //! | `run/ID` | the last version of an earlier run of the catalog |
 //!
 //! A directory of format 1 ([`format_1`]) is migrated when it is opened: `MARKS` is written first, then one commit replaces the tables.
@@ -20,7 +21,7 @@ pub mod replicated;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt::Display;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
@@ -68,8 +69,8 @@ pub(crate) trait Backend: Send + Sync + std::fmt::Debug {
 
     fn set_mark(&self, counter: Counter, mark: u64) -> Result<(), CatalogError>;
 
-    /// Makes the step from one state to the next durable: writes what differs, and the id of the proposal, unless it is 0.
-    fn save(&self, from: &CatalogState, to: &CatalogState, proposal: u64) -> Result<(), CatalogError> {
+    /// Makes the step from one state to the next durable: writes what differs, the id of the proposal, unless it is 0, and `more`.
+    fn save(&self, from: &CatalogState, to: &CatalogState, proposal: u64, more: Vec<Entry>) -> Result<(), CatalogError> {
         let delta = to.delta_from(from);
         let head = Head::of(&delta);
         // A coordinator that shares the catalog's process ends with it.
@@ -78,7 +79,7 @@ pub(crate) trait Backend: Send + Sync + std::fmt::Debug {
         let stands: Vec<Entry> = dropped.map(|oid| Entry { key: format!("stand/{oid}"), value: None }).collect();
         let objects = delta.entries.into_iter().filter(|entry| !entry.key.strip_prefix("coordinator/").is_some_and(is_transient));
         let proposal = (proposal != 0).then(|| entry("proposal", head.version.0 % PROPOSALS_KEPT, &(proposal, head.version)));
-        self.write(Some(head), objects.chain(stands).chain(proposal).collect())
+        self.write(Some(head), objects.chain(stands).chain(proposal).chain(more).collect())
     }
 
     fn set_stand(&self, sequence: Oid, stand: Stand) -> Result<(), CatalogError> {
@@ -128,6 +129,7 @@ pub struct Stored {
     pub(crate) runs: HashMap<RunId, CatalogVersion>,
     /// The ids of recent proposals, with the versions that they made.
     pub(crate) proposals: Vec<(u64, CatalogVersion)>,
+    pub(crate) revisions: BTreeMap<CatalogVersion, Bytes>,
 }
 
 /// What the catalog knows of a worker's directory.
@@ -289,7 +291,14 @@ impl Backend for Store {
 
 impl Stored {
     fn of(state: CatalogState) -> Self {
-        Self { state, stands: HashMap::new(), nodes: HashMap::new(), runs: HashMap::new(), proposals: Vec::new() }
+        Self {
+            state,
+            stands: HashMap::new(),
+            nodes: HashMap::new(),
+            runs: HashMap::new(),
+            proposals: Vec::new(),
+            revisions: BTreeMap::new(),
+        }
     }
 }
 
@@ -345,6 +354,11 @@ fn read(directory: &Path) -> Result<Loaded, CatalogError> {
         read => read.map_err(|error| Fault::Io(error).at(&directory.join(name))),
     };
     load(directory, contents(ENTRIES_FILE)?, &contents(MARKS_FILE)?)
+}
+
+/// The entry that stores a revision, or removes it.
+pub(crate) fn revision_entry(version: CatalogVersion, value: Option<Bytes>) -> Entry {
+    Entry { key: format!("revision/{version}"), value }
 }
 
 fn entry(kind: &str, id: impl Display, value: &impl Serialize) -> Entry {

@@ -32,6 +32,7 @@ mod throttle;
 mod tls;
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,8 +40,9 @@ use common::sqlstate::SqlState;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, select_all};
-use tokio::net::{TcpListener, UnixListener};
-use tokio_stream::wrappers::{TcpListenerStream, UnixListenerStream};
+use tokio::net::{TcpListener, UnixListener, UnixStream};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream, UnixListenerStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use txn::schema_changes;
@@ -73,7 +75,17 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub struct Listeners {
     pub tcp: TcpListener,
     pub unix: Vec<UnixListener>,
+    pub relayed: mpsc::Receiver<Relayed>,
     pub access: Arc<Access>,
+}
+
+/// A connection that this process makes for a client of its HTTP port. The rules of authentication apply to that client.
+#[derive(Debug)]
+pub struct Relayed {
+    pub stream: UnixStream,
+    /// The addresses of the client and of the server.
+    pub ends: [SocketAddr; 2],
+    pub is_encrypted: bool,
 }
 
 /// Serves clients until `stop`, then ends their connections and waits for them.
@@ -94,9 +106,10 @@ async fn accept_clients(dispatcher: Arc<Dispatcher>, listeners: Listeners, stop:
     common::tasks::spawn("oldest_snapshot", tell_oldest(Arc::clone(coordinator), stop.clone()));
     common::tasks::spawn("check_indexes", txn::upkeep::index_check::check_indexes(Arc::clone(coordinator), stop.clone()));
     common::tasks::spawn("auto_salt", crate::salting::watch(Arc::clone(&dispatcher), stop.clone()));
+    common::tasks::spawn("timeline", txn::upkeep::timeline::keep(Arc::clone(coordinator), stop.clone()));
     let clients = TaskTracker::new();
     let unauthenticated = Arc::new(Unauthenticated::default());
-    let mut sockets = sockets(listeners.tcp, listeners.unix);
+    let mut sockets = sockets(listeners.tcp, listeners.unix, listeners.relayed);
     while let Some(Some(accepted)) = stop.run_until_cancelled(sockets.next()).await {
         match accepted {
             Ok(socket) => {
@@ -121,12 +134,14 @@ async fn accept_clients(dispatcher: Arc<Dispatcher>, listeners: Listeners, stop:
 }
 
 /// The new connections of all listeners.
-fn sockets(tcp: TcpListener, unix: Vec<UnixListener>) -> BoxStream<'static, io::Result<Socket>> {
+fn sockets(tcp: TcpListener, unix: Vec<UnixListener>, relayed: mpsc::Receiver<Relayed>) -> BoxStream<'static, io::Result<Socket>> {
     // A connection that cannot be set up was lost at once; that is no reason to pause.
     let tcp =
         TcpListenerStream::new(tcp).filter_map(|accepted| std::future::ready(accepted.map(|stream| Socket::tcp(stream).ok()).transpose()));
     let unix = unix.into_iter().map(|listener| UnixListenerStream::new(listener).map(|accepted| accepted.map(Socket::unix)).boxed());
-    select_all(unix.chain([tcp.boxed()])).boxed()
+    let relayed =
+        ReceiverStream::new(relayed).map(|Relayed { stream, ends, is_encrypted }| Ok(Socket::relayed(stream, ends, is_encrypted)));
+    select_all(unix.chain([tcp.boxed(), relayed.boxed()])).boxed()
 }
 
 async fn serve_client(dispatcher: Arc<Dispatcher>, access: Arc<Access>, socket: Socket, entry: Entry, stop: CancellationToken) {
@@ -152,7 +167,7 @@ async fn serve_client(dispatcher: Arc<Dispatcher>, access: Arc<Access>, socket: 
             ended.cancel();
         }
     });
-    if let Err(error) = Box::pin(Client::new(connection, session).run()).await {
+    if let Err(error) = telemetry::tally::keep(Box::pin(Client::new(connection, session).run())).await {
         tracing::debug!(%error, "a client's connection ended");
     }
     drop(registration);

@@ -78,6 +78,11 @@ pub fn configure(statements_bytes: usize, spill_directory: &Path) -> Result<(), 
     Ok(())
 }
 
+/// The bytes that statements have reserved now.
+pub fn reserved_bytes() -> usize {
+    BUDGET.load().runtime.memory_pool.reserved()
+}
+
 /// The size in bytes that batches are kept to.
 pub fn batch_bytes() -> usize {
     BUDGET.load().batch_bytes

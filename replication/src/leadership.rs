@@ -82,6 +82,7 @@ impl Leadership {
         if !simulation::has_bug(InjectedBug::LeaderServesEarly) {
             leadership.applied(first).await?;
         }
+        telemetry::metrics::METRICS.raft_terms.inc();
         Ok(leadership)
     }
 

@@ -132,6 +132,7 @@ calls! {
     Register register(request: RegisterRequest) -> Registration;
     Heartbeat heartbeat(heartbeat: Heartbeat) -> ();
     ReportMembers report_members(group: GroupId, epoch: u64, members: Members) -> ();
+    Backup backup(call: Bytes) -> Bytes;
     RemoveWorker remove_worker(worker: WorkerId) -> CatalogVersion;
     CoordinatorAlive coordinator_alive(name: String, address: String) -> ();
     VotesDecided votes_decided(group: GroupId, up_to: Timestamp) -> Vec<(GroupId, Timestamp)>;

@@ -149,4 +149,7 @@ pub trait CatalogApi: Send + Sync {
 
     /// Tells the oldest snapshot that a node still reads, and learns the oldest in the cluster: what is older may go.
     async fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answer<Timestamp>;
+
+    /// Carries out a step of a backup or a restore; `catalog::backup` owns the form of call and answer. Since protocol 5.
+    async fn backup(&self, call: Bytes) -> Answer<Bytes>;
 }

@@ -5,6 +5,7 @@ use common::ids::{CatalogVersion, Oid};
 use serde::{Deserialize, Serialize};
 
 use crate::locks::{AdvisoryKey, LockMode};
+use crate::statistics::{Statistics, StatisticsCall};
 use crate::worker_api::Answer;
 
 /// What a session does, as `pg_stat_activity` names it.
@@ -141,4 +142,6 @@ pub trait CoordinatorApi: Send + Sync {
     async fn cancel(&self, pid: i32, secret: i32) -> Answer<()>;
     /// The statements that it has run often. Since protocol 4.
     async fn statements(&self) -> Answer<Vec<StatementInfo>>;
+    /// Reads or resets what it has counted. Since protocol 5.
+    async fn statistics(&self, call: StatisticsCall) -> Answer<Statistics>;
 }

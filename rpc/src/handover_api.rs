@@ -40,6 +40,7 @@ pub enum HandoverReply {
         bytes: u64,
         is_caught_up: bool,
         /// The source has served clients in the last moment.
+        #[serde(default)]
         has_clients: bool,
     },
     /// A transaction goes on using the partitions. Nobody was held back, and the attempt is still good.

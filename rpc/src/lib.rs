@@ -8,6 +8,7 @@
 //! | [`upkeep_api`] | what it does for those who look after its tables |
 //! | [`catalog_api`] | what the catalog does for everybody |
 //! | [`coordinator_api`] | what a coordinator does for other coordinators |
+//! | [`statistics`] | the counts that coordinators exchange |
 //! | [`calls`] | the methods of the first two as values |
 //! | [`host_api`] | a process that holds replicas: it takes those values, and Raft's messages |
 //! | [`route`] | finds the leader of a group or of the catalog, and repeats calls after a failover |
@@ -31,5 +32,6 @@ pub mod identity;
 pub mod locks;
 pub mod reads;
 pub mod route;
+pub mod statistics;
 pub mod upkeep_api;
 pub mod worker_api;

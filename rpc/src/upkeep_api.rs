@@ -1,4 +1,4 @@
-//! What a group's leader does for those who look after its tables: it reports load, checks indexes, and waits for old transactions.
+//! What a group's leader does for those who look after its tables: it reports load, checks indexes, reads rows for backups, and waits for old transactions.
 
 use bytes::Bytes;
 use common::ids::{CatalogVersion, Oid, PartitionId, RelationId, Timestamp};
@@ -23,6 +23,10 @@ pub enum UpkeepRequest {
     HasChanged { context: ReadContext, relation: RelationId, partition: PartitionRef, since: Timestamp },
     /// Compares some rows of a table's partition, or some entries of an index's, with the other side.
     Verify(VerifyRequest),
+    /// Reads versions for a backup. Since protocol 5.
+    Export { version: CatalogVersion, partition: PartitionRef, wanted: Versions },
+    /// Hands over how many rows scans have read since the last such call. Since protocol 5.
+    TakeScanned,
 }
 
 /// The answer to an [`UpkeepRequest`].
@@ -39,6 +43,33 @@ pub enum UpkeepReply {
         bytes: u64,
         next: Option<Bytes>,
     },
+    Exported(Exported),
+    /// By key space, and by whether whole partitions were read.
+    Scanned(Vec<((RelationId, bool), u64)>),
+}
+
+/// The committed versions of some keys that a backup wants.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Versions {
+    pub relation: RelationId,
+    pub lo: Bytes,
+    pub hi: Option<Bytes>,
+    /// Those after this timestamp and up to `to`.
+    pub from: Timestamp,
+    pub to: Timestamp,
+    /// And the rows that a snapshot at `from` sees.
+    pub with_base: bool,
+}
+
+/// The first of the [`Versions`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Exported {
+    /// The body of a log frame, as in a handover: one record for each version, in the order of keys and then of time. It has all versions of its keys.
+    pub frame: Bytes,
+    /// The bytes that were looked at for it.
+    pub scanned: u64,
+    /// Where the rest begins.
+    pub next: Option<Bytes>,
 }
 
 /// Asks whether the commits in `(after, at]` leave some entries of an asynchronous index as they are.

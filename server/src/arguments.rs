@@ -9,6 +9,9 @@ use serde::Deserialize;
 
 /// What stands under the whole program's help.
 const MORE_HELP: &str = "\
+A tour with three nodes, an example table and the console:
+  partita demo
+
 One process:
   partita                                        # then: psql -h localhost -U postgres
 
@@ -50,6 +53,14 @@ pub(crate) enum Command {
     Worker(WorkerArguments),
     /// A node that clients talk to. A cluster has as many as it likes.
     Coordinator(CoordinatorArguments),
+    /// Starts three nodes in a temporary folder, with an example table under a skewed load, and lets you add, stop and drain nodes.
+    Demo,
+    /// Prints the nodes, the health and the open plans of a running cluster. Ends with 2 if something is wrong.
+    Status(ConnectionArguments),
+    /// Backs up a running cluster at one timestamp, or goes on with an interrupted backup.
+    Backup(BackupArguments),
+    /// Fills a new, running cluster from a backup, or goes on with an interrupted restore.
+    Restore(RestoreArguments),
     /// Plans the moves that make a running cluster even, shows them, asks, and follows them to their end.
     Rebalance(OperatorArguments),
     /// Moves everything off a worker of a running cluster, and removes the worker.
@@ -73,14 +84,72 @@ pub(crate) enum Command {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct OperatorArguments {
+pub(crate) struct ConnectionArguments {
     /// How to reach the cluster as a superuser, without TLS: a PostgreSQL URL, or pairs such as "host=/tmp port=5433"
     /// [default: host=127.0.0.1 user=postgres].
     #[arg(long, env = "PARTITA_URL", value_name = "URL", hide_env_values = true)]
     pub(crate) url: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct OperatorArguments {
+    #[command(flatten)]
+    pub(crate) connection: ConnectionArguments,
     /// Does not ask.
     #[arg(long)]
     pub(crate) yes: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub(crate) struct BackupArguments {
+    #[command(subcommand)]
+    pub(crate) command: Option<BackupCommand>,
+    /// A folder of this machine, or s3://BUCKET/PREFIX with the AWS_ variables of the environment.
+    #[arg(long, value_name = "URL", required = true)]
+    pub(crate) to: Option<String>,
+    /// Adds what has changed since the last backup there, so that any moment in between can be restored.
+    #[arg(long)]
+    pub(crate) incremental: bool,
+    /// For how long the cluster keeps all changes for the next incremental backup; 0 for not at all [default: 4].
+    #[arg(long, value_name = "HOURS", value_parser = clap::value_parser!(u64).range(..=24 * 366))]
+    pub(crate) hold_hours: Option<u64>,
+    /// Megabytes a second; 0 for no limit [default: 64].
+    #[arg(long, value_name = "MB")]
+    pub(crate) rate_mb: Option<u32>,
+    /// Partitions that are read at once [default: 4].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64))]
+    pub(crate) jobs: Option<u16>,
+    #[command(flatten)]
+    pub(crate) connection: ConnectionArguments,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum BackupCommand {
+    /// Reads and checks all backups of a location, and lists the moments that can be restored. It needs no cluster.
+    Verify {
+        /// Where the backups are.
+        #[arg(long, value_name = "URL")]
+        from: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RestoreArguments {
+    /// Where the backups are.
+    #[arg(long, value_name = "URL")]
+    pub(crate) from: String,
+    /// The moment to restore, with its offset, as in "2031-05-04 17:30:00+02" [default: that of the last backup].
+    #[arg(long, value_name = "TIMESTAMP", value_parser = backup::parse_moment)]
+    pub(crate) until: Option<i64>,
+    /// Megabytes a second [default: no limit].
+    #[arg(long, value_name = "MB")]
+    pub(crate) rate_mb: Option<u32>,
+    /// Transactions that write at once [default: 4].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64))]
+    pub(crate) jobs: Option<u16>,
+    #[command(flatten)]
+    pub(crate) connection: ConnectionArguments,
 }
 
 #[derive(Debug, Args)]
@@ -138,6 +207,27 @@ pub(crate) struct CommonArguments {
     /// What to log, as in `info,worker=debug` [default: info].
     #[arg(long, env = "RUST_LOG", value_name = "FILTER")]
     pub(crate) log: Option<String>,
+    /// How to write the log [default: text].
+    #[arg(long, env = "PARTITA_LOG_FORMAT", value_name = "FORMAT")]
+    pub(crate) log_format: Option<LogFormat>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum LogFormat {
+    #[default]
+    Text,
+    Json,
+}
+
+#[derive(Debug, Default, Args)]
+pub(crate) struct HttpArguments {
+    /// Serves the console, /metrics, /health and /ready there; a port by itself is one of 127.0.0.1 [default: nowhere].
+    #[arg(long, env = "PARTITA_HTTP", value_name = "[HOST:]PORT")]
+    pub(crate) http: Option<String>,
+    /// Further names under which that port is reached, separated by commas. Requests under other names are refused.
+    #[arg(long, env = "PARTITA_HTTP_HOSTS", value_name = "NAME,…")]
+    pub(crate) http_hosts: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, ValueEnum)]
@@ -190,6 +280,8 @@ pub(crate) struct StartArguments {
     #[command(flatten)]
     pub(crate) client: ClientArguments,
     #[command(flatten)]
+    pub(crate) http: HttpArguments,
+    #[command(flatten)]
     pub(crate) common: CommonArguments,
 }
 
@@ -210,6 +302,8 @@ pub(crate) struct CatalogArguments {
     pub(crate) replicas: Option<u64>,
     #[command(flatten)]
     pub(crate) cluster: ClusterArguments,
+    #[command(flatten)]
+    pub(crate) http: HttpArguments,
     #[command(flatten)]
     pub(crate) common: CommonArguments,
 }
@@ -234,6 +328,8 @@ pub(crate) struct WorkerArguments {
     #[command(flatten)]
     pub(crate) cluster: ClusterArguments,
     #[command(flatten)]
+    pub(crate) http: HttpArguments,
+    #[command(flatten)]
     pub(crate) common: CommonArguments,
 }
 
@@ -249,6 +345,8 @@ pub(crate) struct CoordinatorArguments {
     pub(crate) client: ClientArguments,
     #[command(flatten)]
     pub(crate) cluster: ClusterArguments,
+    #[command(flatten)]
+    pub(crate) http: HttpArguments,
     #[command(flatten)]
     pub(crate) common: CommonArguments,
 }
@@ -277,6 +375,8 @@ pub(crate) struct NodeArguments {
     pub(crate) client: ClientArguments,
     #[command(flatten)]
     pub(crate) cluster: ClusterArguments,
+    #[command(flatten)]
+    pub(crate) http: HttpArguments,
     #[command(flatten)]
     pub(crate) common: CommonArguments,
 }

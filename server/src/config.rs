@@ -9,13 +9,13 @@ use coordinator::wire::{Policy, Rule, TlsFiles};
 use serde::Deserialize;
 
 use crate::arguments::{
-    Arguments, Auth, CatalogArguments, ClientArguments, ClusterArguments, Command, CommonArguments, CoordinatorArguments, NodeArguments,
-    StartArguments, WorkerArguments,
+    Arguments, Auth, CatalogArguments, ClientArguments, ClusterArguments, Command, CommonArguments, CoordinatorArguments, HttpArguments,
+    LogFormat, NodeArguments, StartArguments, WorkerArguments,
 };
 use crate::data_directory::Kind;
 use crate::default_memory;
 use crate::error::{ServerError, invalid, plain};
-use crate::rebalance;
+use crate::operator;
 
 const DATA: &str = "partita-data";
 const LISTEN: &str = "127.0.0.1:5432";
@@ -34,7 +34,15 @@ const MEMORY_MB_MAX: u64 = 16 << 20;
 #[derive(Debug)]
 pub(crate) struct Config {
     pub(crate) log: String,
+    pub(crate) log_format: LogFormat,
     pub(crate) settings: Settings,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct HttpSettings {
+    pub(crate) listen: String,
+    /// The names under which it may be reached.
+    pub(crate) hosts: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -44,7 +52,8 @@ pub(crate) enum Settings {
     Coordinator(CoordinatorSettings),
     Check { data: PathBuf },
     Recover { data: PathBuf, lost: Vec<WorkerId>, groups: u32 },
-    Rebalance(rebalance::Request),
+    Operator(operator::Request),
+    Demo,
     Certs { directory: PathBuf, hosts: Vec<String> },
     Completions { shell: Shell },
 }
@@ -69,6 +78,7 @@ pub(crate) struct StartSettings {
     pub(crate) workers: Option<u32>,
     pub(crate) groups: u32,
     pub(crate) client: ClientSettings,
+    pub(crate) http: Option<HttpSettings>,
 }
 
 /// How a node takes part in a cluster.
@@ -94,12 +104,14 @@ pub(crate) struct HostSettings {
     /// Of a node with a coordinator.
     pub(crate) client: Option<ClientSettings>,
     pub(crate) is_insecure: bool,
+    pub(crate) http: Option<HttpSettings>,
 }
 
 #[derive(Debug)]
 pub(crate) struct CoordinatorSettings {
     pub(crate) network: NetworkSettings,
     pub(crate) client: ClientSettings,
+    pub(crate) http: Option<HttpSettings>,
 }
 
 /// The file's keys. One file can serve all kinds of nodes: each reads the keys that it knows.
@@ -107,6 +119,9 @@ pub(crate) struct CoordinatorSettings {
 #[serde(deny_unknown_fields)]
 struct File {
     log: Option<String>,
+    log_format: Option<LogFormat>,
+    http: Option<String>,
+    http_hosts: Option<String>,
     data: Option<PathBuf>,
     listen: Option<String>,
     socket_dir: Option<String>,
@@ -178,11 +193,19 @@ impl Config {
             Command::Worker(a) => &a.common,
             Command::Coordinator(a) => &a.common,
             Command::Check(a) => &a.common,
-            Command::Rebalance(_) | Command::Drain { .. } | Command::Certs(_) | Command::Completions { .. } => &CommonArguments::default(),
+            Command::Demo
+            | Command::Status(_)
+            | Command::Backup(_)
+            | Command::Restore(_)
+            | Command::Rebalance(_)
+            | Command::Drain { .. }
+            | Command::Certs(_)
+            | Command::Completions { .. } => &CommonArguments::default(),
         };
-        let CommonArguments { config, log } = common;
+        let CommonArguments { config, log, log_format } = common;
         let file = File::load(config.as_deref())?;
         let log = log.clone().or_else(|| file.log.clone()).unwrap_or_else(|| LOG.to_owned());
+        let log_format = log_format.or(file.log_format).unwrap_or_default();
         let settings = match command {
             Command::Start(arguments) => Settings::Start(start(arguments, file)?),
             Command::Node(arguments) => Settings::Host(Box::new(node(arguments, file)?)),
@@ -195,18 +218,23 @@ impl Config {
             },
             Command::Coordinator(arguments) => Settings::Coordinator(coordinator(arguments, file)?),
             Command::Check(arguments) => Settings::Check { data: arguments.data.or(file.data).unwrap_or_else(|| DATA.into()) },
-            Command::Rebalance(operator) => Settings::Rebalance(rebalance::Request { drained: None, operator }),
-            Command::Drain { worker, operator } => Settings::Rebalance(rebalance::Request { drained: Some(worker), operator }),
+            Command::Demo => Settings::Demo,
+            Command::Status(connection) => Settings::Operator(operator::Request::Status(connection)),
+            Command::Backup(arguments) => Settings::Operator(operator::Request::Backup(arguments)),
+            Command::Restore(arguments) => Settings::Operator(operator::Request::Restore(arguments)),
+            Command::Rebalance(operator) => Settings::Operator(operator::Request::Rebalance { drained: None, operator }),
+            Command::Drain { worker, operator } => Settings::Operator(operator::Request::Rebalance { drained: Some(worker), operator }),
             Command::Certs(arguments) => Settings::Certs { directory: arguments.directory, hosts: arguments.hosts },
             Command::Completions { shell } => Settings::Completions { shell },
         };
-        Ok(Self { log, settings })
+        Ok(Self { log, log_format, settings })
     }
 }
 
 fn start(arguments: StartArguments, file: File) -> Result<StartSettings, ServerError> {
     let client = client(arguments.client, &file, arguments.common.config)?;
     Ok(StartSettings {
+        http: http(&arguments.http, None, &file),
         data: arguments.data.or(file.data).unwrap_or_else(|| DATA.into()),
         workers: arguments.workers.or(file.workers).map(|n| within("workers", n, 1, WORKERS_MAX)).transpose()?.map(small),
         groups: groups(arguments.groups.or(file.groups))?,
@@ -218,6 +246,7 @@ fn node(arguments: NodeArguments, file: File) -> Result<HostSettings, ServerErro
     let client = client(arguments.client, &file, arguments.common.config)?;
     Ok(HostSettings {
         kind: Kind::Node,
+        http: http(&arguments.http, Some(&arguments.cluster), &file),
         network: network(
             arguments.cluster,
             &file,
@@ -237,6 +266,7 @@ fn node(arguments: NodeArguments, file: File) -> Result<HostSettings, ServerErro
 fn catalog(arguments: CatalogArguments, file: File) -> Result<HostSettings, ServerError> {
     Ok(HostSettings {
         kind: Kind::Catalog,
+        http: http(&arguments.http, Some(&arguments.cluster), &file),
         network: network(arguments.cluster, &file, arguments.rpc, CATALOG_RPC, arguments.join.as_deref().unwrap_or("")),
         data: arguments.data.or(file.data).unwrap_or_else(|| "partita-catalog".into()),
         groups: 0,
@@ -250,6 +280,7 @@ fn catalog(arguments: CatalogArguments, file: File) -> Result<HostSettings, Serv
 fn worker(arguments: WorkerArguments, file: File) -> Result<HostSettings, ServerError> {
     Ok(HostSettings {
         kind: Kind::Worker,
+        http: http(&arguments.http, Some(&arguments.cluster), &file),
         network: joining(arguments.cluster, &file, arguments.rpc, arguments.join)?,
         data: arguments.data.or(file.data).unwrap_or_else(|| "partita-worker".into()),
         groups: groups(arguments.groups.or(file.groups))?,
@@ -262,7 +293,8 @@ fn worker(arguments: WorkerArguments, file: File) -> Result<HostSettings, Server
 
 fn coordinator(arguments: CoordinatorArguments, file: File) -> Result<CoordinatorSettings, ServerError> {
     let client = client(arguments.client, &file, arguments.common.config)?;
-    Ok(CoordinatorSettings { network: joining(arguments.cluster, &file, arguments.rpc, arguments.join)?, client })
+    let http = http(&arguments.http, Some(&arguments.cluster), &file);
+    Ok(CoordinatorSettings { network: joining(arguments.cluster, &file, arguments.rpc, arguments.join)?, client, http })
 }
 
 /// Of a node that cannot found a cluster.
@@ -279,6 +311,22 @@ fn network(arguments: ClusterArguments, file: &File, rpc: Option<String>, defaul
         zone: arguments.zone.or_else(|| file.zone.clone()).unwrap_or_default(),
         join: join.split(',').map(str::trim).filter(|address| !address.is_empty()).map(str::to_owned).collect(),
     }
+}
+
+/// It may be reached under the name that it listens on, and under the one that the node advertises.
+fn http(arguments: &HttpArguments, cluster: Option<&ClusterArguments>, file: &File) -> Option<HttpSettings> {
+    let given = arguments.http.as_ref().or(file.http.as_ref()).filter(|address| !address.is_empty())?;
+    let listen = given.trim_start_matches(':').parse::<u16>().map_or_else(|_| given.clone(), |port| format!("127.0.0.1:{port}"));
+    let advertised = cluster.and_then(|cluster| cluster.advertise.as_ref().or(file.advertise.as_ref()));
+    let lists = [Some(&listen), advertised, arguments.http_hosts.as_ref().or(file.http_hosts.as_ref())];
+    let hosts = lists
+        .into_iter()
+        .flatten()
+        .flat_map(|list| list.split(','))
+        .filter_map(|name| name.trim().split(':').next())
+        .map(str::to_owned)
+        .collect();
+    Some(HttpSettings { listen, hosts })
 }
 
 fn replicas(asked: Option<u64>) -> Result<u32, ServerError> {
@@ -352,7 +400,7 @@ mod tests {
     #[test]
     fn the_example_has_every_key_and_says_the_defaults() {
         let untouched = File::parse(EXAMPLE).unwrap();
-        assert!(format!("{untouched:?}").matches("None").count() == 20, "{untouched:?}");
+        assert!(format!("{untouched:?}").matches("None").count() == 23, "{untouched:?}");
         let is_key = |line: &str| line.strip_prefix("# ").is_some_and(|l| l.split_once(" = ").is_some_and(|(k, _)| !k.contains(' ')));
         let switched_on: Vec<&str> = EXAMPLE.lines().map(|l| if is_key(l) { &l[2..] } else { l }).collect();
         let all = File::parse(&switched_on.join("\n")).unwrap();

@@ -43,6 +43,11 @@ pub(crate) enum ServerError {
     Part { what: String, report: Box<Report> },
     #[error("{0} ended before it was told to")]
     EndedEarly(&'static str),
+    #[error(transparent)]
+    Backup(#[from] backup::error::BackupError),
+    /// `partita status` has listed the problems.
+    #[error("the cluster is not healthy")]
+    Unhealthy,
 }
 
 impl ServerError {
@@ -58,7 +63,7 @@ impl SqlError for ServerError {
             Self::ConfigFile { .. } | Self::LogFilter { .. } | Self::OutOfRange { .. } | Self::Advertise(_) => {
                 SqlState::INVALID_PARAMETER_VALUE
             }
-            Self::Runtime(_) | Self::EndedEarly(_) => SqlState::INTERNAL_ERROR,
+            Self::Runtime(_) | Self::EndedEarly(_) | Self::Backup(_) | Self::Unhealthy => SqlState::INTERNAL_ERROR,
             Self::Output(_) | Self::Listen { .. } | Self::DataIo { .. } => SqlState::IO_ERROR,
             Self::DataForeign { .. } | Self::NoDataDirectory { .. } | Self::DataFormat { .. } | Self::TooFewWorkers { .. } => {
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE

@@ -2,6 +2,8 @@
 
 pub(crate) mod certs;
 pub(crate) mod clients;
+pub(crate) mod http;
+mod metrics;
 mod unix_sockets;
 
 use std::io::Write;
@@ -41,7 +43,7 @@ fn has_port(address: &str) -> bool {
 }
 
 /// A whole line on stdout; who started the process waits for it.
-pub(crate) fn say_ready(line: &str) {
+fn say_ready(line: &str) {
     let mut out = std::io::stdout().lock();
     // Nobody has to listen.
     _ = writeln!(out, "{line}").and_then(|()| out.flush());
@@ -49,11 +51,12 @@ pub(crate) fn say_ready(line: &str) {
 
 /// How to connect to where clients are served.
 pub(crate) fn psql(bound: SocketAddr) -> String {
-    let host = match bound.ip() {
-        ip if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
-        ip => ip,
-    };
-    format!("psql -h {host} -p {} -U postgres", bound.port())
+    format!("psql -h {} -p {} -U postgres", reachable(bound).ip(), bound.port())
+}
+
+/// Where a port is reached from this machine.
+fn reachable(bound: SocketAddr) -> SocketAddr {
+    if bound.ip().is_unspecified() { SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), bound.port()) } else { bound }
 }
 
 #[cfg(test)]

@@ -4,11 +4,11 @@
 //! - [`arguments`]: the command line. [`config`]: what it, the environment, a file and the defaults come to. [`default_memory`]: the default budget.
 //! - [`data_directory`]: whose directory this is, and that no other process has it.
 //! - [`check`]: verifies a stopped node's directory. [`recover`]: recovers one from the loss of a majority. [`completions`]: completion scripts for shells.
-//! - [`rebalance`]: the commands that rebalance and drain a running cluster.
+//! - [`operator`]: the commands that are clients of a running cluster. [`demo`]: a cluster to try things on.
 //! - [`nodes`]: what each kind of process consists of, how it starts and how it stops.
 //!
 //! Invariants: a process that cannot start says why in one line on stderr and ends with 1; one that is told to stop (SIGINT, SIGTERM)
-//! closes its storage cleanly and ends with 0. The one line on stdout says that it is ready, and where.
+//! closes its storage cleanly and ends with 0. The first line on stdout says that it is ready, and where.
 
 mod arguments;
 mod check;
@@ -16,11 +16,12 @@ mod completions;
 mod config;
 mod data_directory;
 mod default_memory;
+mod demo;
 mod error;
 mod listeners;
 mod log_filter;
 mod nodes;
-mod rebalance;
+mod operator;
 mod recover;
 mod signals;
 
@@ -33,7 +34,7 @@ use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing_subscriber::EnvFilter;
 
-use crate::arguments::Arguments;
+use crate::arguments::{Arguments, LogFormat};
 use crate::config::{Config, Settings};
 use crate::error::ServerError;
 
@@ -48,6 +49,7 @@ const IDLE_THREAD_TIME: Duration = Duration::from_millis(20);
 fn main() -> ExitCode {
     match run(Arguments::parse()) {
         Ok(()) => ExitCode::SUCCESS,
+        Err(ServerError::Unhealthy) => ExitCode::from(2),
         Err(error) => {
             eprintln!("partita: {error}");
             ExitCode::FAILURE
@@ -57,7 +59,7 @@ fn main() -> ExitCode {
 
 fn run(arguments: Arguments) -> Result<(), ServerError> {
     let config = Config::load(arguments)?;
-    start_log(&config.log)?;
+    start_log(&config.log, config.log_format)?;
     prepare_process();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -75,7 +77,8 @@ fn run(arguments: Arguments) -> Result<(), ServerError> {
             Settings::Host(settings) => Box::pin(nodes::host::run(*settings, stop)).await,
             Settings::Recover { data, lost, groups } => Box::pin(recover::run(&data, &lost, groups)).await,
             Settings::Coordinator(settings) => nodes::coordinator::run(settings, stop).await,
-            Settings::Rebalance(request) => rebalance::run(&request, &stop).await,
+            Settings::Operator(request) => Box::pin(operator::run(request, &stop)).await,
+            Settings::Demo => Box::pin(demo::run(&stop)).await,
             Settings::Check { data } => check::run(&data),
             Settings::Certs { directory, hosts } => listeners::certs::run(&directory, &hosts),
             Settings::Completions { shell } => completions::run(shell),
@@ -92,10 +95,13 @@ fn prepare_process() {
     }
 }
 
-fn start_log(filter: &str) -> Result<(), ServerError> {
+fn start_log(filter: &str, format: LogFormat) -> Result<(), ServerError> {
     let filter = EnvFilter::try_new(log_filter::with_parts(filter))
         .map_err(|error| ServerError::LogFilter { filter: filter.to_owned(), cause: error.to_string() })?;
-    let is_terminal = std::io::stderr().is_terminal();
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(is_terminal).init();
+    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    match format {
+        LogFormat::Text => log.with_ansi(std::io::stderr().is_terminal()).init(),
+        LogFormat::Json => log.json().flatten_event(true).with_span_list(false).init(),
+    }
     Ok(())
 }

@@ -94,6 +94,10 @@ impl CatalogApi for CatalogClient {
     async fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answer<Timestamp> {
         self.call("oldest_snapshot", move |catalog| async move { catalog.oldest_snapshot(node, oldest).await }).await
     }
+
+    async fn backup(&self, call: Bytes) -> Answer<Bytes> {
+        self.call("backup", move |catalog| async move { catalog.backup(call).await }).await
+    }
 }
 
 /// A file in memory that outlives the catalog's lives; only the newest one may use it.

@@ -11,6 +11,7 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use telemetry::metrics::{METRICS, Timer};
 
 use bytes::Bytes;
 use common::ids::LogPosition;
@@ -233,6 +234,7 @@ impl Segment {
     }
 
     fn sync(&self) -> Result<(), StorageError> {
+        let _timer = Timer::start(&METRICS.log_syncs);
         self.file.sync_data().map_err(StorageError::io("sync", &self.path))
     }
 

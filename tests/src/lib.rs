@@ -56,3 +56,9 @@ pub fn skip(what_and_why: &str) {
 pub fn number_from_environment(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{name} must be a number, not {text:?}")))
 }
+
+/// Where `tests/run` installs the programs that tests need.
+pub fn cache() -> PathBuf {
+    let given = std::env::var_os("PARTITA_CACHE").map(PathBuf::from);
+    given.unwrap_or_else(|| PathBuf::from(std::env::var_os("HOME").unwrap_or_default()).join(".cache/partita"))
+}

@@ -296,7 +296,7 @@ impl Drop for Nodes {
 }
 
 /// A port that is free, and that this process has not chosen before.
-fn client_port() -> u16 {
+pub fn client_port() -> u16 {
     static NEXT: LazyLock<AtomicU32> = LazyLock::new(|| AtomicU32::new(rand::rng().random_range(CLIENT_PORTS)));
     let next = |_| CLIENT_PORTS.start + NEXT.fetch_add(1, Ordering::Relaxed) % (CLIENT_PORTS.end - CLIENT_PORTS.start);
     let mut ports = CLIENT_PORTS.map(next).map(|port| u16::try_from(port).unwrap());

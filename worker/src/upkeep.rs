@@ -1,9 +1,11 @@
 //! What a leader does for those who look after its tables ([`rpc::upkeep_api`]).
 //!
 //! - [`activity`]: the sample of requests.
+//! - `export`: reads versions for a backup.
 //! - `verify`: compares an index with its table.
 
 pub(crate) mod activity;
+mod export;
 mod verify;
 
 use std::sync::Arc;
@@ -30,6 +32,12 @@ impl Core {
                 self.has_changed(context, relation, partition, since).await.map(UpkeepReply::HasChanged)
             }
             UpkeepRequest::Verify(request) => self.verify(request).await,
+            UpkeepRequest::Export { version, partition, wanted } => {
+                self.export(version, partition, wanted).await.map(UpkeepReply::Exported)
+            }
+            UpkeepRequest::TakeScanned => {
+                Ok(UpkeepReply::Scanned(std::mem::take(&mut *self.activity.scanned.lock()).into_iter().collect()))
+            }
         }
     }
 

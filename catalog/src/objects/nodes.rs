@@ -124,6 +124,9 @@ pub struct ClusterSettings {
     /// Between two checks of all indexes; 0 for none.
     #[serde(default = "default_verify_interval")]
     pub verify_interval_ms: u64,
+    /// Statements that take this long are logged, unless their session says otherwise.
+    #[serde(default)]
+    pub log_min_duration_ms: Option<u64>,
     /// Counts the changes. A proposal has the revision that it started from, so that it cannot undo a change that it has not seen.
     #[serde(default)]
     pub revision: u64,
@@ -146,6 +149,7 @@ impl Default for ClusterSettings {
             rebalance: RebalanceMode::default(),
             rebalance_rate_kb: default_rebalance_rate(),
             verify_interval_ms: default_verify_interval(),
+            log_min_duration_ms: None,
             revision: 0,
         }
     }

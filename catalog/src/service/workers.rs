@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use common::ids::{GroupId, WorkerId};
 use rpc::catalog_api::{CatalogRole, Heartbeat, RegisterRequest, Registration};
-use rpc::handover_api::FIRST_PROTOCOL;
 use rpc::identity::{CatalogPosition, RunId};
 
 use crate::error::{CatalogError, Mismatch};
@@ -97,7 +96,7 @@ fn registration(state: &CatalogState, id: WorkerId, request: RegisterRequest) ->
         runs_catalog: request.catalog_role != CatalogRole::None,
         is_removed: known.is_some_and(|known| known.is_removed),
         // Its first heartbeat tells. Until then a new worker does not stop the plans.
-        protocol: known.map_or(FIRST_PROTOCOL, |known| known.protocol),
+        protocol: known.map_or(rpc::grpc::PROTOCOL, |known| known.protocol),
         ..Worker::new(id, request.address, request.shards)
     };
     changes.extend(known.is_none_or(|known| **known != worker).then_some(Change::PutWorker(worker)));

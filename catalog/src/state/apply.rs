@@ -10,7 +10,7 @@ use crate::objects::{Comment, Index, Mirroring, PartitionMap, Schema, Sequence, 
 use crate::state::changes::Change;
 use crate::state::contents::Contents;
 use crate::state::terms::Term;
-use crate::state::{CatalogState, comment_key, databases, pending, rebalancing, roles, row_types, statistics};
+use crate::state::{CatalogState, backups, comment_key, databases, pending, rebalancing, roles, row_types, statistics};
 
 /// Dropped key spaces that are remembered for workers that were away.
 const DROPPED_MAX: usize = 100_000;
@@ -98,6 +98,11 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
             next.coordinators.remove(name);
             pending::forget_node(next, name);
         }
+        Change::PutHold(hold) => backups::put_hold(next, hold),
+        Change::DropHold(name) => drop(next.holds.remove(name)),
+        Change::BeginRestore(entries) => crate::delta::apply_entries(next, entries)?,
+        Change::PutRestore(restore) => drop(next.restores.insert(restore.name.clone(), restore.clone())),
+        Change::DropRestore(name) => drop(next.restores.remove(name)),
         Change::PutWorker(worker) => cluster::put_worker(next, worker),
         Change::PutGroup(group) => drop(next.groups.insert(group.id, group.clone())),
         Change::DropGroup(id) => drop(next.groups.remove(id)),

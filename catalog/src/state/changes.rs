@@ -6,7 +6,9 @@ use common::ids::{GroupId, Oid, RelationId, TransactionId, WorkerId};
 use common::user_types::UserType;
 use serde::{Deserialize, Serialize};
 
+use crate::delta::Entry;
 use crate::error::CatalogError;
+use crate::objects::backups::{Hold, Restore};
 use crate::objects::databases::Database;
 use crate::objects::operators::{Cast, Operator};
 use crate::objects::policies::Policy;
@@ -103,6 +105,13 @@ pub enum Change {
         epoch: u64,
         readers: Vec<WorkerId>,
     },
+    /// A new hold, or a new expiry of one.
+    PutHold(Hold),
+    DropHold(String),
+    /// The objects of a backup, in place of those of a new cluster.
+    BeginRestore(Vec<Entry>),
+    PutRestore(Restore),
+    DropRestore(String),
 }
 
 impl Change {
@@ -118,6 +127,10 @@ impl Change {
                 | Self::SetReaders { .. }
                 | Self::PutClusterSettings(_)
                 | Self::PutCoordinator(_)
+                | Self::PutHold(_)
+                | Self::DropHold(_)
+                | Self::PutRestore(_)
+                | Self::DropRestore(_)
                 | Self::OfTransaction(_, Step::Prepare { .. })
         )
     }

@@ -7,6 +7,7 @@ use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timesta
 use common::user_types::UserType;
 use imbl::OrdMap;
 
+use crate::objects::backups::{Hold, Restore};
 use crate::objects::databases::Database;
 use crate::objects::operators::{Cast, Operator};
 use crate::objects::policies::Policy;
@@ -59,6 +60,10 @@ pub(crate) struct Contents {
     pub(crate) steps: Collection<PlanId, Steps>,
     pub(crate) handovers: Collection<PlanId, Handover>,
     pub(crate) formers: Collection<PartitionId, Former>,
+    /// By name.
+    pub(crate) holds: Collection<String, Hold>,
+    /// One at most, by name.
+    pub(crate) restores: Collection<String, Restore>,
     /// Those that are alive, by name. Not stored: they come back by themselves.
     pub(crate) coordinators: Collection<String, Coordinator>,
     /// The open transactions that have changed the schema.

@@ -9,6 +9,7 @@ use common::user_types::UserType;
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::objects::backups::{Hold, Restore};
 use crate::objects::databases::Database;
 use crate::objects::operators::{Cast, Operator};
 use crate::objects::policies::Policy;
@@ -270,6 +271,8 @@ impl Indexed for Former {
 
 impl Indexed for Plan {}
 impl Indexed for Steps {}
+impl Indexed for Hold {}
+impl Indexed for Restore {}
 impl Indexed for Handover {}
 impl Indexed for PartitionMap {}
 impl Indexed for Worker {}

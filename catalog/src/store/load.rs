@@ -1,6 +1,6 @@
 //! From the bytes of the two files to what they hold, if they are intact and belong together.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
 use bytes::Bytes;
@@ -69,18 +69,19 @@ fn first(stored: Stored, oracle: u64, ids: Option<u64>) -> Loaded {
 
 pub(super) fn decode(head: Head, entries: Vec<(String, Bytes)>) -> Result<Stored, Fault> {
     let (mut objects, mut stands, mut nodes, mut runs) = (Vec::new(), HashMap::new(), HashMap::new(), HashMap::new());
-    let mut proposals = Vec::new();
+    let (mut proposals, mut revisions) = (Vec::new(), BTreeMap::new());
     for (key, value) in entries {
         let bad_key = |_| Fault::damaged(format_args!("it has the key \"{key}\""));
         match key.split_once('/') {
             Some(("stand", id)) => _ = stands.insert(Oid(id.parse().map_err(bad_key)?), unpack(&value)?),
             Some(("node", id)) => _ = nodes.insert(WorkerId(id.parse().map_err(bad_key)?), unpack(&value)?),
             Some(("run", id)) => _ = runs.insert(RunId(id.parse().map_err(bad_key)?), unpack(&value)?),
+            Some(("revision", id)) => _ = revisions.insert(CatalogVersion(id.parse().map_err(bad_key)?), value),
             Some(("proposal", _)) => proposals.push(unpack(&value)?),
             _ => objects.push(Entry { key, value: Some(value) }),
         }
     }
     let Head { version, schema_version, made_at } = head;
     let snapshot = Delta { from: CatalogVersion(0), version, schema_version, made_at, entries: objects };
-    Ok(Stored { state: CatalogState::from_snapshot(&snapshot).map_err(Fault::damaged)?, stands, nodes, runs, proposals })
+    Ok(Stored { state: CatalogState::from_snapshot(&snapshot).map_err(Fault::damaged)?, stands, nodes, runs, proposals, revisions })
 }

@@ -89,7 +89,7 @@ impl Store {
             return Err(Fault::Io(std::io::Error::other("a failed commit is not undone yet")).at(&self.directory));
         }
         let mut loaded = load(&self.directory, contents(writer.file.as_ref())?, &contents(self.marks_file.as_ref())?)?;
-        let Stored { state, stands, nodes, runs, proposals } = &loaded.stored;
+        let Stored { state, stands, nodes, runs, proposals, revisions } = &loaded.stored;
         let snapshot = state.snapshot();
         let mut entries = vec![entry(KIND, "cluster", &loaded.marks.cluster), entry(KIND, "head", &Head::of(&snapshot))];
         entries.extend(COUNTERS.map(|counter| mark(counter, *counter.of(&mut loaded.marks))));
@@ -98,6 +98,7 @@ impl Store {
         entries.extend(nodes.iter().map(|(id, record)| entry("node", id, record)));
         entries.extend(runs.iter().map(|(run, version)| entry("run", run.0, version)));
         entries.extend(proposals.iter().map(|proposal| entry("proposal", proposal.1.0 % super::PROPOSALS_KEPT, proposal)));
+        entries.extend(revisions.iter().map(|(version, value)| super::revision_entry(*version, Some(value.clone()))));
         Ok(entries)
     }
 }

@@ -22,7 +22,7 @@ fn add_schemas(directory: &Path, numbers: std::ops::Range<u32>) -> CatalogState 
     let (store, Stored { mut state, .. }) = Store::open(directory).unwrap();
     for number in numbers {
         let next = with_schema(&state, number);
-        store.save(&state, &next, 0).unwrap();
+        store.save(&state, &next, 0, Vec::new()).unwrap();
         state = next;
     }
     state
@@ -52,9 +52,9 @@ fn a_type_comes_back_as_it_was_changed_last() {
     let (store, Stored { state: first, .. }) = Store::open(directory.path()).unwrap();
     let routine = Change::PutRoutine(Box::new(crate::objects::routines::tests::routine(Oid(16_386), crate::state::PUBLIC_SCHEMA)));
     let second = first.apply(&[Change::CreateType(mood(&["sad"])), routine], Timestamp::MIN).unwrap();
-    store.save(&first, &second, 0).unwrap();
+    store.save(&first, &second, 0, Vec::new()).unwrap();
     let third = second.apply(&[Change::AlterType(mood(&["sad", "ok"]))], Timestamp::MIN).unwrap();
-    store.save(&second, &third, 0).unwrap();
+    store.save(&second, &third, 0, Vec::new()).unwrap();
     drop(store);
     let loaded = Store::open(directory.path()).unwrap().1.state;
     assert_eq!(bytes_of(&loaded), bytes_of(&third));
@@ -171,7 +171,7 @@ fn a_failed_commit_leaves_nothing_and_the_next_one_works() {
         let files = Failing::pair(&[]);
         let (store, Stored { state, .. }) = open_failing(&files).unwrap();
         files[0].allow(steps);
-        let Err(error) = store.save(&state, &with_schema(&state, 1), 0) else { break };
+        let Err(error) = store.save(&state, &with_schema(&state, 1), 0, Vec::new()) else { break };
         files[0].allow(i64::MAX);
         let after_a_crash = load(Path::new(""), file::contents(&files[0]).unwrap(), &file::contents(&files[1]).unwrap()).unwrap();
         match error {
@@ -179,7 +179,7 @@ fn a_failed_commit_leaves_nothing_and_the_next_one_works() {
             _ => assert_eq!(bytes_of(&after_a_crash.stored.state), bytes_of(&state), "{error}"),
         }
         let other = with_schema(&state, 2);
-        store.save(&state, &other, 0).unwrap();
+        store.save(&state, &other, 0, Vec::new()).unwrap();
         drop(store);
         assert_eq!(bytes_of(&open_failing(&files).unwrap().1.state), bytes_of(&other), "after {steps} steps");
     }

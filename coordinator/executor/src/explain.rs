@@ -167,7 +167,7 @@ fn verb(statement: &BoundStatement) -> Option<&'static str> {
     }
 }
 
-fn point_lines(point: &PointPlan, statement: &BoundStatement) -> Vec<String> {
+pub(crate) fn point_lines(point: &PointPlan, statement: &BoundStatement) -> Vec<String> {
     let Some(target) = point.target() else { return Vec::new() };
     let route = Route {
         kind: RouteKind::Point,

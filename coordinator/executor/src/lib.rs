@@ -42,6 +42,6 @@ mod stale_map;
 pub mod transaction_control;
 pub mod transcoder;
 pub mod triggers;
-mod usage;
+pub mod usage;
 mod volatility;
 mod write;

@@ -157,6 +157,11 @@ impl Prepared {
         ByRows::of(session, self, plan, (&[], &[]), Wanted::Rows).is_some_and(|by_rows| by_rows.looks_rows_up())
     }
 
+    /// What a [`telemetry::tally`] knows it by, also with rows filled in.
+    pub(crate) fn tally_id(&self) -> usize {
+        Arc::as_ptr(&self.row_plans).addr()
+    }
+
     /// What it needs of the cluster.
     pub fn footprint(&self) -> Footprint {
         *self.footprint.get_or_init(|| Footprint::of(&self.bound, self.view.state()))

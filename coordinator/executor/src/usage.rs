@@ -1,21 +1,93 @@
-//! Counts the calls of a bound statement, for `partita.advice`.
+//! Counts the calls of a bound statement: by its shape for `partita.advice`, and by its text for `pg_stat_statements`.
 
-use std::sync::OnceLock;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use binder::bound::BoundStatement;
 use rpc::coordinator_api::Shape;
+use rpc::statistics::StatementKey;
+use rpc::worker_api::PartitionRef;
+use schema::target_table::TargetTable;
+use telemetry::tally::{self, Use};
 use txn::upkeep::frequent::Calls;
+use txn::upkeep::statistics::Call;
 
 use crate::prepared::Prepared;
 use crate::session::SessionState;
 
-/// Where the calls of one binding are counted; `None` for a statement that gives no occasion for advice.
-pub(crate) type Usage = OnceLock<Option<Calls>>;
+/// Bytes of a plan that are kept.
+const PLAN_BYTES_MAX: usize = 4 << 10;
 
-/// Counts a call.
+/// Where the calls of one binding are counted.
+#[derive(Default)]
+pub(crate) struct Usage {
+    /// `None` for a statement that gives no occasion for advice.
+    by_shape: OnceLock<Option<Calls>>,
+    by_text: OnceLock<Identity>,
+}
+
+struct Identity {
+    key: StatementKey,
+    /// Without constants.
+    text: Arc<str>,
+    wants_plan: AtomicBool,
+}
+
+/// A client's call of a statement, from its beginning.
+pub struct Measurement {
+    began: Duration,
+    wants_plan: bool,
+}
+
+impl Measurement {
+    /// Begins it.
+    pub fn begin(session: &SessionState, prepared: &Prepared) -> Self {
+        let wants_plan = &identity(session, prepared).wants_plan;
+        let wants_plan = wants_plan.load(Ordering::Relaxed) && wants_plan.swap(false, Ordering::Relaxed);
+        if wants_plan {
+            tally::with(|tally| tally.wants_plan_of = Some(prepared.tally_id()));
+        }
+        Self { began: session.coordinator.clock.monotonic(), wants_plan }
+    }
+
+    /// Counts the call, which has failed unless it has `rows`. Answers how long it took.
+    pub fn end(self, session: &SessionState, prepared: &Prepared, rows: Option<u64>) -> Duration {
+        let (took, identity) = (session.coordinator.clock.monotonic().saturating_sub(self.began), identity(session, prepared));
+        tally::with(|tally| {
+            tally.wants_plan_of = None;
+            let plan = self.wants_plan.then(|| {
+                let by_key = || prepared.point.as_ref().map(|point| crate::explain::point_lines(point, &prepared.bound.statement));
+                let plan = tally.plan.take().or_else(by_key).unwrap_or_default().join("\n");
+                plan[..plan.floor_char_boundary(PLAN_BYTES_MAX)].into()
+            });
+            let call = Call { key: identity.key, text: &identity.text, took, rows, plan };
+            if session.coordinator.counters.record(session.connected.pid, call, tally) {
+                identity.wants_plan.store(true, Ordering::Relaxed);
+            }
+        });
+        took
+    }
+}
+
+fn identity<'a>(session: &SessionState, prepared: &'a Prepared) -> &'a Identity {
+    prepared.usage.by_text.get_or_init(|| {
+        let text = syntax::constants::without_constants(prepared.statement.text(), prepared.bound.parameters.len());
+        let id = xxhash_rust::xxh3::xxh3_64(text.as_bytes()).cast_signed();
+        let key = StatementKey { role: prepared.role, database: session.connected.database_oid(), id };
+        Identity { key, text: text.into(), wants_plan: session.coordinator.counters.lacks_plan(session.connected.pid, key).into() }
+    })
+}
+
+/// Counts the lookup of one row by its key.
+pub(crate) fn count_lookup(target: &TargetTable, partition: PartitionRef, is_found: bool) {
+    tally::touch([partition.id.0]);
+    tally::count(target.table.oid.0, Use::Key, 1, usize::from(is_found));
+}
+
+/// Counts a call by its shape.
 pub(crate) fn count(session: &SessionState, prepared: &Prepared) {
-    if let Some(calls) = prepared.usage.get_or_init(|| enter(session, prepared)) {
+    if let Some(calls) = prepared.usage.by_shape.get_or_init(|| enter(session, prepared)) {
         calls.fetch_add(1, Ordering::Relaxed);
     }
 }

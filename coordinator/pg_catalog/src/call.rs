@@ -131,8 +131,8 @@ fn other_object(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Opt
                 .with_hint("Make sure the configuration parameter \"track_commit_timestamp\" is set."))
         }
         "current_query" => Ok(text(system.query())),
-        // Nothing is counted that could be set back.
-        "pg_stat_reset" | "pg_stat_clear_snapshot" => Ok(Datum::Null),
+        // Statistics are read when they are asked for.
+        "pg_stat_clear_snapshot" => Ok(Datum::Null),
         _ => return None,
     })
 }

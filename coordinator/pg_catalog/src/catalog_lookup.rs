@@ -59,6 +59,9 @@ impl CatalogLookup for SystemContext {
                 Ok(Datum::Bool(health::wait(coordinator, limit).await))
             }
             ("partita.remove_worker", [Datum::Int8(worker)]) => self.remove_worker(coordinator, *worker).await.map(|()| Datum::Null),
+            ("partita.backup_call" | "partita.release_backup" | "pg_stat_reset" | "pg_stat_statements_reset", _) => {
+                Box::pin(crate::operations::call(self, coordinator, name, args)).await
+            }
             _ if let Some(name) = name.strip_prefix("partita.") => match Box::pin(hot_spots::call(self, coordinator, name, args)).await {
                 Some(answer) => answer,
                 None => Box::pin(rebalancing::call(self, coordinator, name, args)).await,

@@ -157,8 +157,19 @@ pub(crate) fn problems(survey: &Survey) -> Vec<Problem> {
     problems
 }
 
+/// The rows of `partita.health`, judged now.
+pub(crate) async fn all_problems(coordinator: &Coordinator) -> Vec<Problem> {
+    let (survey, rumours) = tokio::join!(coordinator.survey(), coordinator.rumours());
+    problems(&survey).into_iter().chain(slow_workers(&rumours.unwrap_or_default())).chain(damaged_indexes(&survey.state)).collect()
+}
+
+/// The kind of each row of `partita.health`.
+pub async fn problem_kinds(coordinator: &Coordinator) -> Vec<&'static str> {
+    all_problems(coordinator).await.iter().map(|problem| problem.kind.described().0).collect()
+}
+
 /// The workers that gossip finds slow.
-pub(crate) fn slow_workers(rumours: &[Rumour]) -> impl Iterator<Item = Problem> {
+fn slow_workers(rumours: &[Rumour]) -> impl Iterator<Item = Problem> {
     rumours.iter().filter(|rumour| rumour.is_slow).map(|Rumour { worker, .. }| {
         let text = format!("worker {worker} answers much later than the others");
         Problem { kind: Kind::SlowWorker, group: None, worker: Some(*worker), text }
@@ -166,7 +177,7 @@ pub(crate) fn slow_workers(rumours: &[Rumour]) -> impl Iterator<Item = Problem> 
 }
 
 /// The indexes of all databases that differed from their tables when they were checked last.
-pub(crate) fn damaged_indexes(state: &CatalogState) -> impl Iterator<Item = Problem> {
+fn damaged_indexes(state: &CatalogState) -> impl Iterator<Item = Problem> {
     state.indexes().filter_map(|index| {
         let Damage { missing, surplus, .. } = index.known_damage()?;
         let schema = state.schema(index.schema)?;

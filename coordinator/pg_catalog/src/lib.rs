@@ -2,13 +2,13 @@
 //!
 //! The names, oids and columns of the relations are in `schema::built_in`. From the top:
 //!
-//! - [`host`]: the only public module. It implements the traits through which `schema` and `executor` call this crate.
+//! - [`host`]: implements the traits through which `schema` and `executor` call this crate.
 //! - `provider` and `sequence_row`: a system relation or a sequence as a table in a plan.
 //! - `catalog_lookup` and `object_names`: what kernels call. `call` has the functions by name, such as `pg_get_indexdef` and `nextval`.
 //! - `rows`: one function for the rows of each relation, in one folder for each schema.
 //! - `definition_text`, `view_text`, `routine_text`, `partition_constraint` and `signatures`: objects as SQL text.
 //! - `context`: `SystemContext`, one statement's view of its session. `roles`: role names and access lists. `sizes`: partition sizes from the workers.
-//! - `health`: what is wrong with the cluster. `rebalancing`: the functions that move partitions.
+//! - `health`: what is wrong with the cluster. `rebalancing`: the functions that move partitions. `operations`: those for backups and statistics.
 //!
 //! Invariants:
 //!
@@ -24,6 +24,7 @@ mod health;
 pub mod host;
 mod hot_spots;
 mod object_names;
+mod operations;
 mod partition_constraint;
 mod provider;
 mod rebalancing;
@@ -36,3 +37,5 @@ mod sizes;
 #[cfg(test)]
 mod tests;
 mod view_text;
+
+pub use health::problem_kinds;

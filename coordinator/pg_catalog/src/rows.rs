@@ -6,6 +6,7 @@ pub(crate) mod information_schema;
 pub(crate) mod partita;
 pub(crate) mod pg_catalog;
 
+use rpc::statistics::{Statistics, StatisticsCall};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -56,6 +57,14 @@ impl<'a> Reading<'a> {
         match &self.system.coordinator {
             Some(coordinator) => coordinator.load().await,
             None => Load::default(),
+        }
+    }
+
+    /// What all coordinators have counted, asked now.
+    async fn statistics(self, call: StatisticsCall) -> Statistics {
+        match &self.system.coordinator {
+            Some(coordinator) => coordinator.cluster_statistics(call).await,
+            None => Statistics::default(),
         }
     }
 

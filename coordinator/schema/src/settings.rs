@@ -47,6 +47,7 @@ pub struct Settings {
     format: FormatSettings,
     freshness: FreshnessSetting,
     read_staleness: Option<Duration>,
+    log_min_duration: Option<Duration>,
     planning: Planning,
     /// Only in a copy that is made to be shown.
     cluster: Option<ClusterSettings>,
@@ -137,6 +138,7 @@ impl Settings {
             format: FormatSettings::default(),
             freshness: FreshnessSetting::Strong,
             read_staleness: None,
+            log_min_duration: None,
             planning: Planning::DEFAULT,
             cluster: None,
             search_path: Arc::from([]),
@@ -327,6 +329,11 @@ impl Settings {
         })
     }
 
+    /// The session's own `log_min_duration_statement`, if it has one.
+    pub fn log_min_duration(&self) -> Option<Duration> {
+        self.log_min_duration
+    }
+
     /// The value that SHOW prints; 42704 for an unknown name.
     pub fn show(&self, name: &str) -> Result<String, Report> {
         if let Some(shown) = self.shown_roles(name) {
@@ -334,11 +341,9 @@ impl Settings {
         }
         let known = definition(name);
         let key = known.map_or_else(|| name.to_ascii_lowercase(), |d| d.name.to_owned());
-        if let Some(shown) = self.cluster.as_ref().and_then(|cluster| cluster::shown(cluster, &key)) {
+        let own = self.values.get(&key).or_else(|| self.defaults.get(&key)).cloned();
+        if let Some(shown) = own.or_else(|| cluster::shown(self.cluster.as_ref()?, &key)) {
             return Ok(shown);
-        }
-        if let Some(value) = self.values.get(&key).or_else(|| self.defaults.get(&key)) {
-            return Ok(value.clone());
         }
         known.map(|d| d.default.clone()).ok_or_else(|| unknown(name))
     }
@@ -453,7 +458,11 @@ impl Settings {
         }
         Arc::make_mut(&mut self.values).remove(known.name);
         let value = self.show(known.name)?;
-        self.refresh(known.name, &value)
+        self.refresh(known.name, &value)?;
+        if known.name == cluster::LOG_MIN_DURATION && !self.defaults.contains_key(known.name) {
+            self.log_min_duration = None;
+        }
+        Ok(())
     }
 
     /// Back to what the settings were. Custom names that have come since stay known, and are empty.
@@ -498,6 +507,7 @@ impl Settings {
             }
             "partita.index_freshness" => self.freshness = parse_freshness(value).ok_or_else(|| invalid(name, value))?,
             "partita.read_staleness" => self.read_staleness = bound(value),
+            cluster::LOG_MIN_DURATION => self.log_min_duration = Some(parse_duration(value).map_or(Duration::MAX, Duration::from_millis)),
             "row_security" => self.row_security = value == "on",
             "array_nulls" => self.format.array_nulls = value == "on",
             "transform_null_equals" => self.null_equals = value == "on",

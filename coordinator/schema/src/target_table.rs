@@ -7,6 +7,7 @@
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use telemetry::tally::{self, Use};
 
 use binder::bound::ViewCheck;
 use bytes::Bytes;
@@ -351,6 +352,7 @@ impl TargetTable {
     /// Adds a new row and its synchronous index entries.
     pub fn add_insert(&self, writes: &mut WriteSet, key: Bytes, stored: &[Datum]) -> Result<(), Report> {
         self.note(writes, &key, None, Some(stored), false);
+        tally::count(self.table.oid.0, Use::Insert, 0, 1);
         self.put(writes, key, stored)
     }
 
@@ -370,6 +372,7 @@ impl TargetTable {
     /// Adds the removal of a row and of its synchronous index entries.
     pub fn add_delete(&self, writes: &mut WriteSet, key: Bytes, old: &[Datum], precondition: Precondition) -> Result<(), Report> {
         self.note(writes, &key, Some(old), None, false);
+        tally::count(self.table.oid.0, Use::Delete, 0, 1);
         self.remove(writes, key, old, precondition)
     }
 
@@ -395,6 +398,7 @@ impl TargetTable {
     ) -> Result<(), Report> {
         let new_key = self.key(new)?;
         self.note(writes, &new_key, Some(old), Some(new), new_key != key);
+        tally::count(self.table.oid.0, Use::Update, 0, 1);
         if new_key != key {
             self.remove(writes, key, old, precondition)?;
             return self.put(writes, new_key, new);

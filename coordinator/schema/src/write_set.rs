@@ -57,7 +57,10 @@ impl WriteSet {
             .entry(group)
             .or_default()
             .entry((to.relation, partition.id))
-            .or_insert_with(|| PartitionWrites { relation: to.relation, partition, writes: Vec::new(), constraint: to.constraint })
+            .or_insert_with(|| {
+                telemetry::tally::touch([partition.id.0]);
+                PartitionWrites { relation: to.relation, partition, writes: Vec::new(), constraint: to.constraint }
+            })
             .writes
             .push(write);
     }

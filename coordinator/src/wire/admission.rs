@@ -1,6 +1,7 @@
 //! From an authenticated client to a session: whether its role may log in and connect to the database, the limits on connections, and the
 //! settings that it begins with.
 
+use catalog::backup::RESTORE_APPLICATION;
 use std::sync::Arc;
 
 use catalog::objects::privileges::{ObjectClass, Privileges};
@@ -38,6 +39,12 @@ pub(super) async fn admit(dispatcher: &Arc<Dispatcher>, login: Login, ends: [Str
     if !role.attributes.login {
         let message = format!("role \"{}\" is not permitted to log in", role.name);
         return Err(Report::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message));
+    }
+    if let Some(restore) = coordinator.cache.current().restore()
+        && !(role.attributes.superuser && login.parameters.get("application_name").is_some_and(|name| name == RESTORE_APPLICATION))
+    {
+        let report = Report::new(SqlState::CANNOT_CONNECT_NOW, format!("the cluster is being restored from {}", restore.name));
+        return Err(report.with_hint("If \"partita restore\" was interrupted, run it again."));
     }
     coordinator.await_database(&login.database).await?;
     let pid = coordinator.next_pid().await?;

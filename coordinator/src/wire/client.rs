@@ -34,14 +34,24 @@ pub(super) struct Client {
     revision: Option<Revision>,
     /// An extended statement has failed: messages up to the next Sync are passed over.
     skipping: bool,
+    /// How many the last statement has returned or changed.
+    pub(super) rows: u64,
 }
 
 impl Client {
     /// Welcomes a client that was admitted.
     pub(super) fn new(connection: Connection, session: Session) -> Self {
         let key = BackendKeyData::new(session.connected.pid, SecretKey::I32(session.connected.secret));
-        let mut client =
-            Self { connection, session, portals: HashMap::new(), reported: Vec::new(), routes: None, revision: None, skipping: false };
+        let mut client = Self {
+            connection,
+            session,
+            portals: HashMap::new(),
+            reported: Vec::new(),
+            routes: None,
+            revision: None,
+            skipping: false,
+            rows: 0,
+        };
         client.publish_settings();
         client.connection.put(&PgWireBackendMessage::BackendKeyData(key));
         client.connection.put(&PgWireBackendMessage::ReadyForQuery(ReadyForQuery::new(TransactionStatus::Idle)));
@@ -182,6 +192,7 @@ impl Client {
     /// A statement failed: the client is told, and an open block takes nothing more. `Err` if that ends the session.
     pub(super) fn failed(&mut self, report: &Report) -> Result<(), ConnectionError> {
         self.session.statement_failed();
+        self.session.coordinator.count_error(report.sqlstate);
         self.connection.cut_unfinished();
         self.put_notices();
         let is_terminated = report.sqlstate == SqlState::ADMIN_SHUTDOWN && self.session.connected.connection.is_cancelled();
@@ -271,6 +282,7 @@ impl Client {
 
     /// Tells the end of a statement. An encoding that it has set holds from the next message on.
     pub(super) fn complete(&mut self, tag: Option<String>) {
+        self.rows = tag.as_ref().and_then(|tag| tag.rsplit(' ').next()?.parse().ok()).unwrap_or(0);
         self.connection.set_encoding(self.session.settings.client_encoding());
         self.put_notices();
         self.connection.put(&match tag {

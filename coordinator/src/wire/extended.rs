@@ -172,7 +172,7 @@ impl Client {
         }
         let mut portal = self.portals.remove(&name).ok_or_else(|| no_portal(&name))?;
         let request = Request::Extended { max_rows, is_last: self.connection.next_is(SYNC) };
-        let result = Box::pin(self.answer(&mut portal, request)).await;
+        let result = Box::pin(self.answer(&mut portal, request, None)).await;
         if result.is_ok() {
             self.portals.insert(name, portal);
         }

@@ -251,7 +251,7 @@ impl Client {
         let limit = if max_rows == 0 { u64::MAX } else { max_rows };
         let (sent, more) = cursor.send(&mut self.connection, &guard, limit).await?;
         if more {
-            portal.state = State::Rows { cursor, tag };
+            (portal.state, self.rows) = (State::Rows { cursor, tag }, sent);
             self.put_notices();
             self.connection.put(&PgWireBackendMessage::PortalSuspended(PortalSuspended::new()));
             return Ok(());

@@ -12,6 +12,8 @@ use common::error::Report;
 use common::ids::Timestamp;
 use common::sqlstate::SqlState;
 use executor::transaction_control::end_implicit;
+use executor::usage::Measurement;
+use txn::coordinator::ConnectedSession;
 
 use crate::wire::client::Client;
 use crate::wire::guard::{Failure, Guard};
@@ -21,6 +23,9 @@ use crate::wire::portal::{Portal, describe};
 const ATTEMPTS_MAX: u32 = 10;
 /// The pause grows by this with each attempt. It is short because the route to a group waits for the new leader.
 const PAUSE_STEP: Duration = Duration::from_millis(5);
+
+/// Bytes of a slow statement that are logged.
+const LOGGED_BYTES_MAX: usize = 16 << 10;
 
 /// How a client has asked for a statement.
 #[derive(Clone, Copy, Debug)]
@@ -55,12 +60,34 @@ impl Client {
         coordinator.cache.current().version() > bound_on
     }
 
-    /// Runs a portal and sends its result.
-    pub(super) async fn answer(&mut self, portal: &mut Portal, request: Request) -> Result<(), Failure> {
-        if self.session.transaction.is_begun() || portal.parameters().is_none() || !self.session.coordinator.has_replicated_groups() {
+    /// Runs a portal, sends its result, and counts it. `text` is what the client has sent, if the statement was bound without its literals.
+    pub(super) async fn answer(&mut self, portal: &mut Portal, request: Request, text: Option<&str>) -> Result<(), Failure> {
+        if portal.parameters().is_none() {
             return self.attempt(portal, request).await;
         }
-        Box::pin(self.answer_with_retries(portal, request)).await
+        let measurement = Measurement::begin(&self.session, &portal.prepared);
+        self.rows = 0;
+        let result = if self.session.transaction.is_begun() || !self.session.coordinator.has_replicated_groups() {
+            self.attempt(portal, request).await
+        } else {
+            Box::pin(self.answer_with_retries(portal, request)).await
+        };
+        let took = measurement.end(&self.session, &portal.prepared, result.is_ok().then_some(self.rows));
+        if took >= self.session.settings.log_min_duration().unwrap_or_else(|| self.session.coordinator.log_min_duration()) {
+            self.log_slow(text.unwrap_or_else(|| portal.prepared.statement.text()), took);
+        }
+        result
+    }
+
+    fn log_slow(&self, text: &str, took: Duration) {
+        let may_have_secret = text.to_ascii_lowercase().contains("password");
+        let statement = if may_have_secret {
+            &syntax::constants::without_constants(text, 0)
+        } else {
+            &text[..text.floor_char_boundary(LOGGED_BYTES_MAX)]
+        };
+        let ConnectedSession { pid, user, database, .. } = &*self.session.connected;
+        tracing::warn!(duration_ms = took.as_micros() as f64 / 1e3, pid, user, database, statement, "slow statement");
     }
 
     async fn answer_with_retries(&mut self, portal: &mut Portal, request: Request) -> Result<(), Failure> {

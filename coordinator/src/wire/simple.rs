@@ -39,7 +39,7 @@ impl Client {
             && let Some((prepared, values)) =
                 guard.compute(|| Ok(self.session.dispatcher.statements.get_or_parameterise(&self.session, text)))?
         {
-            return self.run_whole(prepared, values, guard).await;
+            return self.run_whole(prepared, values, guard, Some(text)).await;
         }
         let statements = guard.compute(|| self.session.dispatcher.statements.get_or_parse(text))?;
         let mut first = Some(guard);
@@ -63,16 +63,22 @@ impl Client {
             if !prepared.bound.parameters.is_empty() {
                 return Err(Report::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1").into());
             }
-            self.run_whole(prepared, Vec::new(), guard).await?;
+            self.run_whole(prepared, Vec::new(), guard, None).await?;
         }
         Ok(())
     }
 
-    async fn run_whole(&mut self, prepared: Arc<Prepared>, parameters: Vec<Datum>, guard: Guard) -> Result<(), Failure> {
+    async fn run_whole(
+        &mut self,
+        prepared: Arc<Prepared>,
+        parameters: Vec<Datum>,
+        guard: Guard,
+        text: Option<&str>,
+    ) -> Result<(), Failure> {
         // Rows of a binary cursor are binary here too.
         let fetched = statements::fetched(&self.session, &prepared).filter(|cursor| cursor.is_binary);
         let formats = fetched.map(|cursor| Formats::of_cursor(&cursor)).unwrap_or_default();
         let mut portal = Portal::new(prepared, parameters, formats).under(guard);
-        self.answer(&mut portal, Request::Simple).await
+        self.answer(&mut portal, Request::Simple, text).await
     }
 }

@@ -29,6 +29,8 @@ pub(super) struct Socket {
     ends: Option<[SocketAddr; 2]>,
     /// The operating system's idle time, interval and count, read before they are first changed.
     keepalive_defaults: Option<(Duration, Duration, u32)>,
+    /// It stands for a connection that is encrypted elsewhere in this process.
+    pub(super) is_encrypted: bool,
 }
 
 /// Tells any thread whether the client has closed its end. It does not keep the socket open.
@@ -57,11 +59,16 @@ impl Socket {
         stream.set_nodelay(true)?;
         SockRef::from(&stream).set_keepalive(true)?;
         let ends = Some([stream.peer_addr()?, stream.local_addr()?]);
-        Ok(Self { stream: Arc::new(Mutex::new(Either::Left(stream))), ends, keepalive_defaults: None })
+        Ok(Self { stream: Arc::new(Mutex::new(Either::Left(stream))), ends, keepalive_defaults: None, is_encrypted: false })
     }
 
     pub(super) fn unix(stream: UnixStream) -> Self {
-        Self { stream: Arc::new(Mutex::new(Either::Right(stream))), ends: None, keepalive_defaults: None }
+        Self { stream: Arc::new(Mutex::new(Either::Right(stream))), ends: None, keepalive_defaults: None, is_encrypted: false }
+    }
+
+    /// See [`super::Relayed`].
+    pub(super) fn relayed(stream: UnixStream, ends: [SocketAddr; 2], is_encrypted: bool) -> Self {
+        Self { ends: Some(ends), is_encrypted, ..Self::unix(stream) }
     }
 
     /// The client's address, an IPv4 address also where it came to an IPv6 socket; `None` for a Unix socket.

@@ -69,7 +69,8 @@ pub(super) async fn start(
     let user = given("user")
         .ok_or_else(|| Report::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, "no PostgreSQL user name specified in startup packet"))?;
     let database = given("database").unwrap_or(user).to_owned();
-    let attempt = Attempt { address: connection.socket().client(), is_encrypted: handshake.is_some(), user, database: &database };
+    let is_encrypted = handshake.is_some() || connection.socket().is_encrypted;
+    let attempt = Attempt { address: connection.socket().client(), is_encrypted, user, database: &database };
     let role = access.authenticate(coordinator, connection, &attempt, handshake.as_ref()).await?;
     connection.put(&PgWireBackendMessage::Authentication(Authentication::Ok));
     let (tls, offers_tls) = (handshake.map(|handshake| handshake.shown), access.tls.load().is_some());

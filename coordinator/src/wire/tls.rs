@@ -71,6 +71,11 @@ impl Tls {
         Ok(Self { acceptor: Arc::new(config).into(), end_point })
     }
 
+    /// For another port with the same certificate.
+    pub fn acceptor(&self) -> TlsAcceptor {
+        self.acceptor.clone()
+    }
+
     pub(super) async fn accept(&self, socket: Socket) -> io::Result<(Box<TlsStream<Socket>>, Handshake)> {
         let stream = Box::new(self.acceptor.accept(socket).await?);
         let connection = stream.get_ref().1;

@@ -2,8 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
@@ -20,6 +21,7 @@ use rpc::coordinator_api::{
     ActivityState, CoordinatorApi, IndexBuild, Notified, SessionEnd, SessionInfo, SessionLock, SessionTls, StatementInfo,
 };
 use rpc::directory::{CoordinatorDirectory, WorkerDirectory};
+use rpc::statistics::{Statistics, StatisticsCall};
 use rpc::worker_api::{Answer, StorageTask, WorkerApi};
 use schema::schema_view::SystemCatalog;
 use tokio_util::sync::CancellationToken;
@@ -36,6 +38,8 @@ use crate::snapshots::{Snapshot, Snapshots};
 use crate::stale_reads::StaleReads;
 use crate::transaction_ids::TransactionIds;
 use crate::upkeep::frequent::FrequentStatements;
+use crate::upkeep::statistics::Counters;
+use crate::upkeep::timeline::Timeline;
 
 /// How a coordinator runs.
 #[derive(Clone, Debug)]
@@ -147,6 +151,10 @@ pub struct Coordinator {
     pub(crate) stale_reads: StaleReads,
     pub row_cache: RowCache,
     pub frequent: FrequentStatements,
+    pub counters: Counters,
+    pub(crate) timeline: Timeline,
+    /// The cluster's `log_min_duration_statement` in milliseconds, as of that state. Every statement asks.
+    log_min_duration: AtomicU64,
     /// The numbers of the temporary schemas that tasks keep.
     pub(crate) schema_leases: Mutex<HashSet<i32>>,
     pub(crate) transaction_ids: TransactionIds,
@@ -198,6 +206,9 @@ impl Coordinator {
             stale_reads,
             row_cache: RowCache::default(),
             frequent: FrequentStatements::default(),
+            counters: Counters::default(),
+            timeline: Timeline::default(),
+            log_min_duration: AtomicU64::new(log_min_duration(&public)),
             schema_leases: Mutex::default(),
             transaction_ids: TransactionIds::default(),
             planner,
@@ -222,9 +233,15 @@ impl Coordinator {
         }
         self.stale_reads.schema_changed_by(&current);
         self.has_replicated_groups.fetch_or(is_any_replicated(&current), Ordering::Relaxed);
+        self.log_min_duration.store(log_min_duration(&current), Ordering::Relaxed);
         let public = current.public_after(&public);
         self.public.store(Arc::clone(&public));
         public
+    }
+
+    /// A statement that takes this long is logged, unless its session says otherwise.
+    pub fn log_min_duration(&self) -> Duration {
+        Duration::from_millis(self.log_min_duration.load(Ordering::Relaxed))
     }
 
     /// Whether any group, or the catalog, can change its leader.
@@ -422,12 +439,20 @@ impl CoordinatorApi for Coordinator {
         Ok(self.frequent.all())
     }
 
+    async fn statistics(&self, call: StatisticsCall) -> Answer<Statistics> {
+        Ok(self.own_statistics(call))
+    }
+
     async fn cancel(&self, pid: i32, secret: i32) -> Answer<()> {
         if let Some(session) = self.session(pid).filter(|session| session.secret == secret) {
             session.statement.lock().cancel();
         }
         Ok(())
     }
+}
+
+fn log_min_duration(state: &CatalogState) -> u64 {
+    state.cluster_settings().log_min_duration_ms.unwrap_or(u64::MAX)
 }
 
 fn is_any_replicated(state: &CatalogState) -> bool {
@@ -438,4 +463,4 @@ fn is_any_replicated(state: &CatalogState) -> bool {
 const PIDS_AT_ONCE: u32 = 1_024;
 
 /// How long a node waits for a catalog version that it knows to exist.
-pub const CATALOG_WAIT: std::time::Duration = std::time::Duration::from_secs(10);
+pub const CATALOG_WAIT: Duration = Duration::from_secs(10);

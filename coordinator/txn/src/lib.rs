@@ -8,7 +8,7 @@
 //! - [`replicas`]: who leads each group, and how far its copies are. `stale_reads`: a snapshot that followers can serve. [`effects`]: whether a statement
 //!   may be run again after a failover.
 //! - [`schema_changes`]: DDL inside a transaction.
-//! - [`upkeep`]: load, frequent statements and checks of indexes. [`row_cache`]: rows for stale reads.
+//! - [`upkeep`]: load, statistics, checks of indexes, and backups. [`row_cache`]: rows for stale reads.
 //! - [`advisory_locks`] and [`sequences`].
 //! - `notifications`, [`pending_notifications`] and `notification_outbox`: LISTEN and NOTIFY.
 //!

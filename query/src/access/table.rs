@@ -1,6 +1,7 @@
 //! The provider of a table: which partitions a scan reads, through which structure, and the leaf for it.
 
 use std::sync::Arc;
+use telemetry::tally::{self, Use};
 
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use async_trait::async_trait;
@@ -193,6 +194,7 @@ fn plan(
     schema: SchemaRef,
     limit: Option<usize>,
 ) -> Result<Arc<dyn ExecutionPlan>> {
+    count_scan(statement, table, &way);
     let route = Arc::new(way.route);
     let (slots, targets, streams) = streams(&way.groups, map);
     if streams.is_empty() {
@@ -254,6 +256,21 @@ fn plan(
             Ok(Arc::new(IndexLookupExec::new(input, Arc::clone(table), spec.columns, schema, repeats)))
         }
     }
+}
+
+/// The groups count the rows.
+fn count_scan(statement: &StatementContext, table: &Table, way: &Access) {
+    let (pieces, bounds) = (|| way.groups.iter().flat_map(|group| &group.pieces), statement.catalog.bounds(table.storage));
+    let is_whole = |piece: &crate::scan::ScanPiece| {
+        bounds.as_ref().map(|bounds| bounds.range(bounds.route(&piece.lo))).is_some_and(|own| own.lo == piece.lo && own.hi == piece.hi)
+    };
+    let kind = match &way.structure {
+        Structure::LocalIndex(index) | Structure::GlobalIndex(index) => Use::Index(index.oid.0),
+        Structure::Table if pieces().all(is_whole) => Use::Scan,
+        Structure::Table => Use::Key,
+    };
+    tally::count(table.oid.0, kind, 1, 0);
+    tally::touch(pieces().map(|piece| piece.partition.id.0));
 }
 
 /// A scan whose streams are in the order of these columns.

@@ -151,6 +151,7 @@ impl Lookup {
         }
         let calls = by_partition.into_iter().map(|(at, keys)| {
             let partition = &map.partitions[at];
+            telemetry::tally::touch([partition.id.0]);
             let leader = self.statement.directory.leader(partition.group);
             if let Some(reads) = &self.statement.reads {
                 keys.iter().for_each(|key| reads.add_key(partition.group, partition_ref(partition), self.table.storage, key));

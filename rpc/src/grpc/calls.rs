@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::calls::{CatalogCall, WorkerCall};
 use crate::coordinator_api::{Notified, SessionEnd};
 use crate::host_api::{Addressee, CatalogContext, PeerCall, ReplicaMessage};
+use crate::statistics::StatisticsCall;
 use crate::worker_api::{Answer, FragmentPlan, FragmentRequest, ReadContext};
 
 /// A request with one answer.
@@ -49,6 +50,7 @@ pub(crate) enum CoordinatorCall {
     AdvisoryLocks,
     Cancel(i32, i32),
     Statements,
+    Statistics(StatisticsCall),
 }
 
 /// [`FragmentRequest`] with a plan that can be sent.

@@ -20,6 +20,7 @@ use crate::grpc::connection::{Connection, Lane, Peer};
 use crate::grpc::envelope::Envelope;
 use crate::grpc::{BULK_BYTES, CONNECT_TIMEOUT, Membership, batches};
 use crate::host_api::{Addressee, CatalogContext, HostApi, LeaderReply, PeerCall, ReplicaMessage, ReplicaStatus, Rumour, Transport};
+use crate::statistics::{Statistics, StatisticsCall};
 use crate::worker_api::{Answer, BatchStream, FragmentRequest};
 
 /// Connections to addresses that nobody uses are closed once there are this many.
@@ -178,5 +179,9 @@ impl CoordinatorApi for CoordinatorClient {
 
     async fn statements(&self) -> Answer<Vec<StatementInfo>> {
         self.call(CoordinatorCall::Statements).await
+    }
+
+    async fn statistics(&self, call: StatisticsCall) -> Answer<Statistics> {
+        self.call(CoordinatorCall::Statistics(call)).await
     }
 }

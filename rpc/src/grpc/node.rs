@@ -133,6 +133,7 @@ async fn call_coordinator(coordinator: &dyn CoordinatorApi, call: CoordinatorCal
         CoordinatorCall::EndSession(pid, end) => answered(coordinator.end_session(pid, end).await),
         CoordinatorCall::AdvisoryLocks => answered(coordinator.advisory_locks().await),
         CoordinatorCall::Statements => answered(coordinator.statements().await),
+        CoordinatorCall::Statistics(call) => answered(coordinator.statistics(call).await),
         CoordinatorCall::Cancel(pid, secret) => answered(coordinator.cancel(pid, secret).await),
     }
 }

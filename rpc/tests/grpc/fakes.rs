@@ -436,6 +436,10 @@ impl CatalogApi for FakeCatalog {
         self.note(format!("oldest {node} {oldest}"));
         Ok(Timestamp(oldest.0 - 1))
     }
+
+    async fn backup(&self, call: Bytes) -> Answer<Bytes> {
+        Ok(call)
+    }
 }
 
 /// One session, number 7, with the secret 8.
@@ -443,6 +447,10 @@ pub(crate) struct FakeCoordinator;
 
 #[async_trait]
 impl CoordinatorApi for FakeCoordinator {
+    async fn statistics(&self, _: rpc::statistics::StatisticsCall) -> Answer<rpc::statistics::Statistics> {
+        Ok(rpc::statistics::Statistics::default())
+    }
+
     async fn sessions(&self) -> Answer<Vec<SessionInfo>> {
         Ok(vec![session()])
     }

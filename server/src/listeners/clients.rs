@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use coordinator::dispatcher::Dispatcher;
-use coordinator::wire::{self, Access, Listeners, Policy, Tls, TlsFiles, superuser_has_password};
+use coordinator::wire::{self, Access, Listeners, Policy, Relayed, Tls, TlsFiles, superuser_has_password};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -18,6 +19,9 @@ use crate::listeners::{self, Bound};
 /// There is no flag for it: every user of the machine could read that.
 const PASSWORD_VARIABLE: &str = "PARTITA_PASSWORD";
 
+/// Logins to the console that wait to be accepted.
+const RELAYED_WAITING_MAX: usize = 16;
+
 /// The clients' sockets, bound and not yet served.
 pub(crate) struct Clients {
     address: SocketAddr,
@@ -25,6 +29,7 @@ pub(crate) struct Clients {
     socket_files: Vec<SocketFile>,
     reload: Reload,
     first_password: Option<String>,
+    relay: mpsc::Sender<Relayed>,
 }
 
 impl Clients {
@@ -38,7 +43,13 @@ impl Clients {
         let (unix, socket_files) = unix_sockets::bind(settings.socket_directories.as_deref(), address.port()).await?;
         let access = Arc::new(Access::new(settings.policy.clone(), tls));
         let reload = Reload { hangups, access: Arc::clone(&access), tls: settings.tls.clone(), policy_file: settings.policy_file.clone() };
-        Ok(Self { address, listeners: Listeners { tcp, unix, access }, socket_files, reload, first_password })
+        let (relay, relayed) = mpsc::channel(RELAYED_WAITING_MAX);
+        Ok(Self { address, listeners: Listeners { tcp, unix, relayed, access }, socket_files, reload, first_password, relay })
+    }
+
+    /// What the console needs of them.
+    pub(super) fn for_console(&self) -> (Arc<Access>, mpsc::Sender<Relayed>) {
+        (Arc::clone(&self.listeners.access), self.relay.clone())
     }
 
     /// Whether it sets the first superuser's password.

@@ -12,11 +12,14 @@ use txn::coordinator::CoordinatorOptions;
 use crate::config::{ClientSettings, CoordinatorSettings};
 use crate::error::ServerError;
 use crate::listeners::clients::Clients;
+use crate::listeners::http::{Http, Parts};
 use crate::{listeners, nodes};
 
-pub(crate) async fn run(CoordinatorSettings { network, client }: CoordinatorSettings, stop: CancellationToken) -> Result<(), ServerError> {
+pub(crate) async fn run(settings: CoordinatorSettings, stop: CancellationToken) -> Result<(), ServerError> {
+    let CoordinatorSettings { network, client, http } = settings;
     let membership = nodes::membership(network.cluster_tls.as_deref())?;
     let clients = Clients::bind(&client).await?;
+    let http = Http::open(http.as_ref(), Some(&clients), None, &stop).await?;
     let nodes_port = listeners::bind(&network.rpc).await?;
     let address = listeners::advertised(nodes_port.address, network.advertise.as_deref())?;
     // A coordinator has no data directory. Its address is its own, and the next one there clears what a crash has left.
@@ -30,8 +33,9 @@ pub(crate) async fn run(CoordinatorSettings { network, client }: CoordinatorSett
     let (served, psql) = (Served::default(), listeners::psql(clients.address()));
     let dispatcher = dispatcher(&client, address, &view, &served)?;
     common::tasks::spawn("rpc", rpc::grpc::serve(nodes_port.listener, served, membership, stop.clone()));
+    let parts = Parts::of(&view, None, Some(Arc::clone(&dispatcher.coordinator)));
     let serving = clients.serve(dispatcher, stop.clone()).await?;
-    listeners::say_ready(&format!("partita coordinator is ready: {psql}"));
+    http.say_ready(&format!("partita coordinator is ready: {psql}"), parts);
     let served = nodes::unless_failed(view.cache.failed(), &stop, nodes::served(&stop, "the coordinator", serving)).await;
     _ = std::fs::remove_dir_all(spill);
     served

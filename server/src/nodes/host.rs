@@ -17,6 +17,7 @@ use crate::config::HostSettings;
 use crate::data_directory::{DataDirectory, Kind};
 use crate::error::{ServerError, invalid};
 use crate::listeners::clients::Clients;
+use crate::listeners::http::{Http, Parts};
 use crate::{listeners, nodes};
 
 pub(crate) async fn run(settings: HostSettings, stop: CancellationToken) -> Result<(), ServerError> {
@@ -27,6 +28,7 @@ pub(crate) async fn run(settings: HostSettings, stop: CancellationToken) -> Resu
     };
     let bound = listeners::bind(&settings.network.rpc).await?;
     require_security(&settings, bound.address, clients.as_ref())?;
+    let http = Http::open(settings.http.as_ref(), clients.as_ref(), Some(&settings.data), &stop).await?;
     let address = advertised(&settings, bound.address)?;
     let data = DataDirectory::claim(&settings.data, settings.kind)?;
     let options = options(&settings, &data, address, clients.as_ref())?;
@@ -44,7 +46,7 @@ pub(crate) async fn run(settings: HostSettings, stop: CancellationToken) -> Resu
     let (served, close) = (Served { host: Some(api), ..Served::default() }, CancellationToken::new());
     let (port, port_failed) = (rpc::grpc::serve(bound.listener, served.clone(), membership, close.clone()), Arc::clone(&host));
     let port = common::tasks::spawn("rpc", async move { port.await.unwrap_or_else(|error| port_failed.fail(error)) });
-    let running = Running { settings: &settings, data: &data, host: &host, served: &served, address, port: bound.address };
+    let running = Running { settings: &settings, data: &data, host: &host, served: &served, http: &http, address, port: bound.address };
     let result = Box::pin(running.serve(clients, &stop)).await;
     host.leave().await;
     close.cancel();
@@ -121,6 +123,7 @@ struct Running<'a> {
     data: &'a DataDirectory,
     host: &'a Arc<Host>,
     served: &'a Served,
+    http: &'a Http,
     address: String,
     port: SocketAddr,
 }
@@ -128,7 +131,7 @@ struct Running<'a> {
 impl Running<'_> {
     /// Joins the cluster, and serves until `stop`.
     async fn serve(self, clients: Option<Clients>, stop: &CancellationToken) -> Result<(), ServerError> {
-        let Self { settings, data, host, served, address, port } = self;
+        let Self { settings, data, host, served, http, address, port } = self;
         let joining = async {
             tokio::select! {
                 view = host.join() => view,
@@ -148,11 +151,9 @@ impl Running<'_> {
         let id = host.id().unwrap_or_default();
         let Some((clients, client)) = clients.zip(settings.client.as_ref()) else {
             let is_worker = settings.kind == Kind::Worker;
-            listeners::say_ready(&if is_worker {
-                format!("partita worker {id} is ready: {address}")
-            } else {
-                format!("partita catalog is ready: {port}")
-            });
+            let line =
+                if is_worker { format!("partita worker {id} is ready: {address}") } else { format!("partita catalog is ready: {port}") };
+            http.say_ready(&line, Parts::of(&view, Some(host), None));
             let stopped = async {
                 stop.cancelled().await;
                 Ok(())
@@ -160,8 +161,10 @@ impl Running<'_> {
             return nodes::unless_failed(failed, stop, stopped).await;
         };
         let psql = listeners::psql(clients.address());
-        let serving = clients.serve(super::coordinator::dispatcher(client, address, &view, served)?, stop.clone()).await?;
-        listeners::say_ready(&format!("partita node {id} is ready: {psql}"));
+        let dispatcher = super::coordinator::dispatcher(client, address, &view, served)?;
+        let parts = Parts::of(&view, Some(host), Some(Arc::clone(&dispatcher.coordinator)));
+        let serving = clients.serve(dispatcher, stop.clone()).await?;
+        http.say_ready(&format!("partita node {id} is ready: {psql}"), parts);
         nodes::unless_failed(failed, stop, nodes::served(stop, "the coordinator", serving)).await
     }
 }

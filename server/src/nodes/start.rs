@@ -18,10 +18,12 @@ use crate::config::StartSettings;
 use crate::data_directory::{DataDirectory, Kind};
 use crate::error::ServerError;
 use crate::listeners::clients::Clients;
+use crate::listeners::http::{Http, Parts};
 use crate::{listeners, nodes};
 
 pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Result<(), ServerError> {
     let clients = Clients::bind(&settings.client).await?;
+    let http = Http::open(settings.http.as_ref(), Some(&clients), Some(&settings.data), &stop).await?;
     let data = DataDirectory::claim(&settings.data, Kind::Start)?;
     let count = data.workers(settings.workers)?;
     let share = nodes::storage_memory(settings.client.memory_bytes_max) / count as usize;
@@ -66,11 +68,13 @@ pub(crate) async fn run(settings: StartSettings, stop: CancellationToken) -> Res
         }
     }
 
+    let coordinator = Some(Arc::clone(&dispatcher.coordinator));
+    let parts = Parts { catalog, cache: Arc::clone(&cache), directory: Arc::clone(&directory) as _, host: None, coordinator };
     let rebalancing = stop.child_token();
     common::tasks::spawn("rebalance", catalog::rebalance::run(Arc::clone(&service), directory, rebalancing.clone()));
     let psql = listeners::psql(clients.address());
     let serving = clients.serve(dispatcher, stop.clone()).await?;
-    listeners::say_ready(&format!("partita is ready: {psql}"));
+    http.say_ready(&format!("partita is ready: {psql}"), parts);
     let served = nodes::unless_failed(cache.failed(), &stop, nodes::served(&stop, "the coordinator", serving)).await;
     rebalancing.cancel();
     workers.shut_down().await;

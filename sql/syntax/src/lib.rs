@@ -17,12 +17,14 @@
 //! | [`outline`] | searches a text by word, to position errors that have lost their tree |
 //! | [`references`] | finds references by oid in stored definitions |
 //! | [`literals`] | replaces literals by parameters, for the statement cache |
+//! | [`constants`] | the text of a statement without its constants, for statistics and logs |
 //! | [`variables`] | the variables of the routine that a statement is part of |
 //! | [`position`], `errors`, `tokens` | positions in the text, syntax errors, helpers for reading tokens |
 //!
 //! Write new syntax as recursive descent in [`statement`]. Do not add token rewrites.
 
 pub mod built_in_types;
+pub mod constants;
 pub mod dialect;
 pub mod embedded;
 mod errors;

@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
+use telemetry::metrics::{METRICS, Timer};
 
 use common::ids::{LogPosition, ShardId, Timestamp, TransactionId};
 
@@ -87,7 +88,7 @@ impl Shared {
             writer.roll_for_checkpoint(self.shut.load(Ordering::Acquire))?;
             self.freeze(checkpointer, writer.end())
         };
-        let seen = look(&state);
+        let (seen, _timer) = (look(&state), Timer::start(&METRICS.checkpoints));
         self.finish_checkpoint(checkpointer, state).map(|()| seen)
     }
 

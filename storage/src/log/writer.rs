@@ -208,6 +208,7 @@ impl LogWriter {
             return Err(if is_void { error } else { self.in_doubt(error) });
         }
         self.end += len;
+        telemetry::metrics::METRICS.log_bytes.inc_by(len);
         Ok(())
     }
 

@@ -9,7 +9,7 @@ mod growth;
 mod handover_kills;
 mod hot_spots;
 mod key_changes;
-mod load;
+pub(crate) mod load;
 mod majority;
 mod moves;
 mod rebalancing;
@@ -25,7 +25,7 @@ use tests::nodes::Nodes;
 use tests::wait;
 
 /// Long enough for a machine that does much else.
-const SOON: Duration = Duration::from_secs(60);
+pub(crate) const SOON: Duration = Duration::from_secs(60);
 /// How often a scenario is tried that an unplanned change of leader can spoil.
 const ATTEMPTS: usize = 4;
 const SERIALIZATION_FAILURE: &str = "40001";
@@ -34,7 +34,7 @@ const ITEMS: &str = "CREATE TABLE items (id int PRIMARY KEY, v int) WITH (partit
                      CREATE INDEX ON items (v) WITH (scope = global, maintenance = sync); \
                      INSERT INTO items SELECT g, g FROM generate_series(1, 100) g";
 
-fn directory() -> TempDir {
+pub(crate) fn directory() -> TempDir {
     tempfile::Builder::new().prefix("partita-replication-").tempdir().unwrap()
 }
 
@@ -53,7 +53,7 @@ fn define(nodes: &Nodes, sql: &str) {
 
 /// Runs a transaction in one message, again if it fails with 40001. Returns the last statement's rows, with `|` between values and a space between rows.
 #[track_caller]
-fn run(client: &mut Client, sql: &str) -> String {
+pub(crate) fn run(client: &mut Client, sql: &str) -> String {
     for _ in 0..ATTEMPTS {
         match client.execute(sql) {
             Ok(answer) => return text(&answer.rows),
@@ -69,12 +69,12 @@ fn text(rows: &[Vec<Option<String>>]) -> String {
     rows.iter().map(row).collect::<Vec<_>>().join(" ")
 }
 
-fn is_serialization_failure(error: &ClientError) -> bool {
+pub(crate) fn is_serialization_failure(error: &ClientError) -> bool {
     matches!(error, ClientError::Server(report) if report.code == SERIALIZATION_FAILURE)
 }
 
 #[track_caller]
-fn refusal(client: &mut Client, sql: &str) -> Report {
+pub(crate) fn refusal(client: &mut Client, sql: &str) -> Report {
     match client.execute(sql) {
         Err(ClientError::Server(report)) => *report,
         other => panic!("{sql} is not refused: {other:?}"),
@@ -83,7 +83,7 @@ fn refusal(client: &mut Client, sql: &str) -> Report {
 
 /// Waits until a query gives these rows.
 #[track_caller]
-fn await_rows(client: &mut Client, sql: &str, expected: &str) {
+pub(crate) fn await_rows(client: &mut Client, sql: &str, expected: &str) {
     let mut last = String::new();
     wait::until(SOON, || {
         last = client.execute(sql).map_or_else(|error| error.to_string(), |answer| text(&answer.rows));

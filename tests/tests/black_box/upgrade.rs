@@ -9,7 +9,7 @@ use tests::client::Address;
 use tests::partita::{Cluster, Partita, command};
 use tests::process::{Process, Signal};
 
-const FORMATS: [&str; 4] = ["format-1", "format-2", "format-3", "format-4"];
+const FORMATS: [&str; 5] = ["format-1", "format-2", "format-3", "format-4", "format-5"];
 
 fn fixtures() -> PathBuf {
     tests::crate_directory().join("fixtures")

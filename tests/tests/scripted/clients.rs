@@ -8,6 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use libtest_mimic::{Failed, Trial};
+use tests::cache;
 use tests::client::Address;
 use tests::partita::Partita;
 use tests::pending::{Pending, pending};
@@ -74,11 +75,6 @@ fn interpreter(script: &Path) -> PathBuf {
         Some("js") => "node".into(),
         _ => "bash".into(),
     }
-}
-
-fn cache() -> PathBuf {
-    let given = std::env::var_os("PARTITA_CACHE").map(PathBuf::from);
-    given.unwrap_or_else(|| PathBuf::from(std::env::var_os("HOME").unwrap_or_default()).join(".cache/partita"))
 }
 
 fn scripts() -> Vec<PathBuf> {

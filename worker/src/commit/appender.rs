@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use telemetry::metrics::{METRICS, Timer};
 
 use common::error::{Report, SqlError};
 use common::ids::Timestamp;
@@ -86,6 +87,7 @@ impl Appender {
             let newest = newest_in(&frame);
             results.push((newest, self.admit(log, frame, has_room).await.map(|frame| proposed.push(frame)).map_err(Report::from)));
         }
+        let _timer = Timer::start(&METRICS.raft_commits);
         if let Err(error) = log.append(proposed).await {
             results.iter_mut().for_each(|(_, result)| *result = Err(error.report()));
         }

@@ -92,6 +92,7 @@ impl Core {
         if round.bytes > 0 && self.call_group(to, HandoverRequest::Import { handover: id, frame }).await? != HandoverReply::Done {
             return Err(WorkerError::StaleMap);
         }
+        telemetry::metrics::METRICS.moved_bytes.inc_by(round.bytes as u64);
         self.copies.0.lock().entry(id).and_modify(|(position, _)| *position = copier.position);
         Ok((copier, round))
     }

@@ -102,6 +102,10 @@ impl Core {
     fn drops(&self, state: &CatalogState, former: &Former) -> Frame {
         self.fence.note_cleaning(former.until);
         let Former { relation, placed, .. } = former;
+        // The rows of a dropped key space go all at once, and a backup may read them until then.
+        if state.partition_map(*relation).is_none() {
+            return Frame::new();
+        }
         let owned = self.owned(state, *relation).into_iter().filter(|owned| owned.shard == placed.partition.shard).map(|owned| owned.range);
         let read = state.formers_of(*relation).filter(|other| !other.is_expired).map(|other| &other.placed);
         let parts = state.handovers().flat_map(|handover| &handover.parts).filter(|part| part.relation == *relation);

@@ -77,7 +77,7 @@ impl StorageScan {
             let range = KeyRange { lo: lo.clone(), hi: hi.clone() };
             bounds.as_ref().is_some_and(|bounds| bounds.overlapping(&range).all(|at| bounds.range(at) == range))
         };
-        let mut places = VecDeque::with_capacity(pieces.len());
+        let (mut places, mut is_whole) = (VecDeque::with_capacity(pieces.len()), index.is_none());
         for piece in pieces {
             self.core.check_scanned(&state, spec.storage, piece.partition, &context)?;
             let partition = piece.partition.id;
@@ -91,6 +91,7 @@ impl StorageScan {
                 }
             };
             let progress = Progress::new(whole(&lo, &hi));
+            is_whole &= whole(&lo, &hi);
             let place = Place { shard: piece.partition.shard, lo, hi, progress };
             if spec.reverse { places.push_front(place) } else { places.push_back(place) }
         }
@@ -99,6 +100,7 @@ impl StorageScan {
             core: Arc::clone(&self.core),
             table: spec.storage,
             index,
+            is_whole,
             places,
             view: None,
             context,
@@ -210,6 +212,8 @@ struct Scan {
     table: RelationId,
     /// The key space of the local index through which rows are found.
     index: Option<RelationId>,
+    /// Whether it reads partitions from end to end.
+    is_whole: bool,
     places: VecDeque<Place>,
     /// Of the first place's shard: one state for the whole piece, whatever it reads at.
     view: Option<View>,
@@ -266,6 +270,8 @@ impl Scan {
                 let batch = self.columns.finish()?;
                 self.ready.push_back(batch);
             }
+            let rows = self.ready.iter().map(RecordBatch::num_rows).sum::<usize>() as u64;
+            *self.core.activity.scanned.lock().entry((self.index.unwrap_or(self.table), self.is_whole)).or_default() += rows;
             self.batch_rows = BATCH_ROWS.min(4 * self.batch_rows);
             if !self.ready.is_empty() {
                 // An undecided transaction is met again by the next call.

@@ -95,6 +95,8 @@ pub(crate) struct Activity {
     /// One key in 2 to this power is sampled.
     shift: AtomicU64,
     samples: Mutex<Samples>,
+    /// See [`rpc::upkeep_api::UpkeepReply::Scanned`]. A coordinator takes them every few seconds.
+    pub(crate) scanned: Mutex<BTreeMap<(RelationId, bool), u64>>,
 }
 
 impl Activity {

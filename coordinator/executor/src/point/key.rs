@@ -101,6 +101,7 @@ impl PointKey {
         let request = GetRequest { context, relation: target.table.storage, partition, keys: vec![key.clone()] };
         // The owner is asked even for a buffered row: it refuses a transaction that has lost its locks.
         let found = session.coordinator.leader(group)?.get(request).await?.pop().flatten();
+        crate::usage::count_lookup(target, partition, found.is_some());
         stale.inspect(|at| cache.put(*at, target.table.storage, &key, found.as_ref()));
         Ok(session.transaction.buffered(target.table.storage, &key).unwrap_or(found))
     }

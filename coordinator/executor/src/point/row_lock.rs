@@ -52,6 +52,7 @@ impl RowLock<'_> {
         };
         known.set();
         let row = transaction.buffered(target.table.storage, key).unwrap_or_else(|| rows.pop().and_then(LockedRow::found));
+        crate::usage::count_lookup(target, partition, row.is_some());
         Ok(Locked { row, is_admitted })
     }
 }

@@ -1,6 +1,7 @@
 //! A plan's rows from its row plan ([`row_plan`]), if it has one and they are few.
 
 use std::sync::{Arc, OnceLock};
+use telemetry::tally;
 
 use binder::bound::BoundStatement;
 use common::datum::Datum;
@@ -159,10 +160,16 @@ impl<'a> ByRows<'a> {
             zone: session.settings.format().time_zone,
             may_store: self.wanted == Wanted::Rows,
             is_forced: session.settings.planning().executor == Executor::Row,
-            explains: matches!(self.wanted, Wanted::Analysis | Wanted::Trial) || session.observed_plan.is_some(),
+            explains: matches!(self.wanted, Wanted::Analysis | Wanted::Trial)
+                || session.observed_plan.is_some()
+                || tally::wants_plan(self.prepared.tally_id()),
             is_trial: self.wanted == Wanted::Trial,
         };
-        Ok(match self.plans.run(&execution, &session.coordinator.planner.sizes).await? {
+        let outcome = self.plans.run(&execution, &session.coordinator.planner.sizes).await?;
+        if let Outcome::Done(_, Some(lines)) = &outcome {
+            tally::offer_plan(self.prepared.tally_id(), || lines.clone());
+        }
+        Ok(match outcome {
             Outcome::Done(Output::Batch(batch), lines) => {
                 let batches = futures::stream::iter((batch.num_rows() > 0).then_some(Ok(batch)));
                 Some(Answer::Rows(Rows::Batches(batches.boxed()), lines))

@@ -87,7 +87,7 @@ async fn in_context(
             if is_kept { prepared.optimised.get_or_init(|| plan).clone() } else { plan }
         }
     };
-    run_optimised(session, &context, optimised, &prepared.bound.parameters, parameters).await.map(Rows::Batches)
+    run_optimised(session, &context, prepared, optimised, (&prepared.bound.parameters, parameters)).await.map(Rows::Batches)
 }
 
 fn with_transition_tables<'p>(session: &SessionState, plan: &'p LogicalPlan) -> Result<Cow<'p, LogicalPlan>, Report> {
@@ -176,21 +176,22 @@ pub(crate) async fn run_typed(
         Answer::Declined(avoided) => avoiding(context, avoided),
     };
     let optimised = session.coordinator.planner.optimise(plan, &context)?;
-    run_optimised(session, &context, optimised, types, parameters).await
+    run_optimised(session, &context, prepared, optimised, (types, parameters)).await
 }
 
 async fn run_optimised(
     session: &mut SessionState,
     context: &Arc<StatementContext>,
+    prepared: &Prepared,
     optimised: LogicalPlan,
-    types: &[SqlType],
-    parameters: &[Datum],
+    (types, parameters): (&[SqlType], &[Datum]),
 ) -> Result<ResultStream, Report> {
     let coordinator = Arc::clone(&session.coordinator);
     let planner = &coordinator.planner;
     let optimised = with_transition_tables(session, &optimised)?.into_owned();
     let plan = if types.is_empty() { optimised } else { planner.bind_parameters(optimised, types, parameters, context)? };
     let physical = planner.physical(&plan, context).await?;
+    telemetry::tally::offer_plan(prepared.tally_id(), || query::explain::lines(&physical, false));
     if let Some(slot) = &session.observed_plan {
         *slot.lock() = Some(RunPlan::Batches(Arc::clone(&physical)));
     }

@@ -1,4 +1,4 @@
-//! The views of the schema `partita`: nodes, replicas, health, partitions, hot keys, advice, plans, index lag, open schema changes and lock waits.
+//! The views of the schema `partita`: nodes, replicas, health, partitions, hot keys, advice, plans, index lag, open schema changes, lock waits, throughput, load and backups.
 
 mod advice;
 mod cluster;
@@ -6,6 +6,7 @@ mod hot_keys;
 mod lock_waits;
 mod plans;
 mod replicas;
+mod timeline;
 
 use common::datum::Datum;
 use common::ids::{GroupId, WorkerId};
@@ -28,6 +29,9 @@ pub(crate) fn source(name: &str) -> RowSource {
         "coordinators" => RowSource::Computed(cluster::coordinators),
         "open_schema_changes" => RowSource::Computed(cluster::open_schema_changes),
         "lock_waits" => RowSource::Asked(lock_waits::lock_waits),
+        "throughput" => RowSource::Asked(timeline::throughput),
+        "load_history" => RowSource::Asked(timeline::load_history),
+        "backup_holds" => RowSource::Computed(cluster::backup_holds),
         _ => RowSource::Empty,
     }
 }

@@ -14,6 +14,7 @@ pub(crate) mod sequences;
 pub(crate) mod statistics;
 pub(crate) mod triggers;
 pub(crate) mod types;
+pub(crate) mod usage;
 pub(crate) mod user_operators;
 
 use crate::rows::RowSource;
@@ -33,9 +34,9 @@ pub(crate) fn source(name: &str) -> RowSource {
         "pg_indexes" => relations::pg_indexes,
         "pg_statistic_ext" => statistics::pg_statistic_ext,
         "pg_rewrite" => relations::pg_rewrite,
-        "pg_stat_all_indexes" | "pg_stat_user_indexes" | "pg_statio_all_indexes" | "pg_statio_user_indexes" => {
-            relations::pg_stat_user_indexes
-        }
+        "pg_stat_all_indexes" | "pg_stat_user_indexes" => return RowSource::Asked(usage::pg_stat_user_indexes),
+        "pg_statio_all_indexes" | "pg_statio_user_indexes" => relations::pg_statio_user_indexes,
+        "pg_stat_statements" => return RowSource::Asked(usage::pg_stat_statements),
         "pg_am" => relations::pg_am,
         "pg_index" => constraints::pg_index,
         "pg_constraint" => constraints::pg_constraint,
@@ -84,7 +85,7 @@ pub(crate) fn source(name: &str) -> RowSource {
         "pg_description" => relations::pg_description,
         "pg_sequence" => sequences::pg_sequence,
         "pg_sequences" => return RowSource::Asked(sequences::pg_sequences),
-        "pg_stat_all_tables" | "pg_stat_user_tables" => return RowSource::Asked(statistics::pg_stat_user_tables),
+        "pg_stat_all_tables" | "pg_stat_user_tables" => return RowSource::Asked(usage::pg_stat_user_tables),
         "pg_statio_all_tables" | "pg_statio_user_tables" => relations::pg_statio_user_tables,
         _ => return RowSource::Empty,
     })

@@ -1,6 +1,7 @@
 //! Lookups go to their groups: one call to each, all at once. The entries of a global index take a second round for their rows.
 
 use std::collections::BTreeMap;
+use telemetry::tally::{self, Use};
 
 use bytes::Bytes;
 use common::error::Report;
@@ -82,10 +83,13 @@ impl Run<'_> {
                 return Err(Stop::Unsuited);
             }
         }
-        let is_alone = lookups.len() == 1 && limit.is_none();
+        let (times, is_alone) = (lookups.len(), lookups.len() == 1 && limit.is_none());
         let mut found = self.call_groups(asked, lookups).await.inspect_err(|stop| {
             self.refused_index = structure.index.as_ref().filter(|_| is_alone && matches!(stop, Stop::TooLarge)).map(|index| index.oid);
         })?;
+        let is_scan = read.order.columns == 0 && path.alternatives.iter().all(|bounds| bounds.is_empty());
+        let kind = structure.index.as_ref().map_or(if is_scan { Use::Scan } else { Use::Key }, |index| Use::Index(index.oid.0));
+        tally::count(read.table().oid.0, kind, times, found.iter().map(|found| found.hits.len()).sum());
         for found in found.iter_mut().filter(|found| found.is_cut && read.order.sorted == Sorted::Partly) {
             drop_last_ties(&mut found.hits, &structure.key, read.order.columns, order);
         }
@@ -139,6 +143,7 @@ impl Run<'_> {
     }
 
     async fn call_groups(&mut self, asked: Asked, lookups: Vec<Lookup>) -> Result<Vec<Found>, Stop> {
+        tally::touch(lookups.iter().flatten().map(|(_, span)| span.partition.id.0));
         let noted = self.execution.reader.reads.map(|_| lookups.clone());
         let mut found = match lookups.as_slice() {
             [lookup] if let [(group, span @ Span { end: SpanEnd::Key, .. })] = lookup.as_slice() => {

@@ -92,6 +92,7 @@ pub const OWN: &str = "plpgsql";
 /// Name, version and comment of the extensions that are accepted.
 pub const EXTENSIONS: &[(&str, &str, &str)] = &[
     (OWN, "1.0", "PL/pgSQL procedural language"),
+    ("pg_stat_statements", "1.10", "calls, times and partitions of statements"),
     ("pgcrypto", "1.3", "cryptographic functions"),
     ("uuid-ossp", "1.1", "generate universally unique identifiers (UUIDs)"),
 ];

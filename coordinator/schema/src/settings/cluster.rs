@@ -15,6 +15,8 @@ const DEAD_AFTER: &str = "partita.dead_after";
 const REBALANCE: &str = "partita.rebalance";
 const REBALANCE_RATE: &str = "partita.rebalance_rate";
 const VERIFY_INTERVAL: &str = "partita.verify_interval";
+/// A session may override this one.
+pub(super) const LOG_MIN_DURATION: &str = "log_min_duration_statement";
 const MODES: [(&str, RebalanceMode); 3] =
     [("approve", RebalanceMode::Approve), ("auto", RebalanceMode::Auto), ("manual", RebalanceMode::Manual)];
 
@@ -32,6 +34,7 @@ pub(super) fn shown(cluster: &ClusterSettings, name: &str) -> Option<String> {
         REBALANCE => MODES.iter().find(|(_, mode)| *mode == cluster.rebalance).map(|(word, _)| (*word).to_owned()),
         REBALANCE_RATE => Some(print_integer(i64::try_from(cluster.rebalance_rate_kb).unwrap_or(i64::MAX), "kB")),
         VERIFY_INTERVAL => Some(print_integer(i64::try_from(cluster.verify_interval_ms).unwrap_or(i64::MAX), "ms")),
+        LOG_MIN_DURATION => cluster.log_min_duration_ms.map(|millis| print_integer(i64::try_from(millis).unwrap_or(i64::MAX), "ms")),
         _ => None,
     }
 }
@@ -47,6 +50,7 @@ pub fn changed(mut cluster: ClusterSettings, name: &str, value: Option<&str>) ->
         REBALANCE => cluster.rebalance = MODES.iter().find(|(word, _)| *word == value).ok_or_else(|| invalid(name, &value))?.1,
         REBALANCE_RATE => cluster.rebalance_rate_kb = parse_size(&value).ok_or_else(|| invalid(name, &value))? >> 10,
         VERIFY_INTERVAL => cluster.verify_interval_ms = parse_duration(&value).ok_or_else(|| invalid(name, &value))?,
+        LOG_MIN_DURATION => cluster.log_min_duration_ms = parse_duration(&value),
         other => {
             let report = Report::unsupported(format!("ALTER SYSTEM for parameter \"{other}\""));
             return Err(report.with_hint("Use ALTER DATABASE ... SET or ALTER ROLE ... SET."));
@@ -70,9 +74,15 @@ mod tests {
             rebalance: RebalanceMode::Auto,
             rebalance_rate_kb: 0,
             verify_interval_ms: 1,
+            log_min_duration_ms: Some(1),
             revision: 0,
         };
-        assert_eq!([REPLICAS, PREFERRED_ZONE, DEAD_AFTER, REBALANCE, REBALANCE_RATE, VERIFY_INTERVAL].into_iter().fold(other, reset), new);
+        assert_eq!(
+            [REPLICAS, PREFERRED_ZONE, DEAD_AFTER, REBALANCE, REBALANCE_RATE, VERIFY_INTERVAL, LOG_MIN_DURATION]
+                .into_iter()
+                .fold(other, reset),
+            new
+        );
         let accepts = |count: u32| changed(new.clone(), REPLICAS, Some(&count.to_string())).is_ok();
         assert!(accepts(ClusterSettings::REPLICAS_MAX) && !accepts(ClusterSettings::REPLICAS_MAX + 1));
     }

@@ -23,6 +23,7 @@ use rpc::worker_api::{
     CommitRequest, CommitResponse, LockWait, Outcome, PartitionWrites, PrepareRequest, PrepareResponse, Validation, Vote,
 };
 use schema::write_set::{Refusal, WriteSet};
+use telemetry::metrics::METRICS;
 use tokio_util::sync::CancellationToken;
 
 use crate::commit_phase;
@@ -222,6 +223,7 @@ impl Transaction {
         }
         fail_point::reached("coordinator.voted");
         self.tell(Outcome::Committed(at));
+        METRICS.two_phase_commits.inc();
         Ok(Committed::At(at))
     }
 
@@ -293,7 +295,10 @@ async fn commit_at(coordinator: &Coordinator, group: GroupId, request: CommitReq
     // Who is refused must be found again in what was sent; only writes with a precondition can be.
     let sent = request.writes.clone();
     match leader.commit(request).await? {
-        CommitResponse::Committed(at) => Ok(Committed::At(at)),
+        CommitResponse::Committed(at) => {
+            METRICS.one_phase_commits.inc();
+            Ok(Committed::At(at))
+        }
         CommitResponse::Refused(outcome) => match Refusal::find(&sent, &outcome)? {
             Some(refusal) => Ok(Committed::Refused(refusal)),
             None => Err(Report::internal("a worker refused a commit without a reason")),

@@ -163,7 +163,6 @@ const STABLE: &[&str] = &[
     "pg_ts_template_is_visible(oid) bool",
     "current_query() text",
     "pg_stat_clear_snapshot() void",
-    "pg_stat_reset() void",
     "current_setting(text) text",
     "current_setting(text,bool) text",
     "pg_postmaster_start_time() timestamptz",

@@ -18,6 +18,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
     out.push(ask("pg_cancel_backend(int4) bool"));
     out.push(ask("pg_terminate_backend(int4) bool"));
     out.push(ask("pg_terminate_backend(int4,int8) bool"));
+    out.extend(["pg_stat_reset() void", "pg_stat_statements_reset() void", "pg_stat_statements_reset(oid,oid,int8) void"].map(ask));
     // Functions outside `pg_catalog` go by their qualified names.
     out.push(ask("partita.wait_healthy(interval) bool"));
     out.push(ask("partita.remove_worker(int8) void"));
@@ -28,6 +29,8 @@ pub(crate) fn definitions() -> Vec<Definition> {
         "drop_read_replica(int8,int8) void",
         "route(regclass,text) text",
         "routing_map(regclass) bytea",
+        "backup_call(bytea) bytea",
+        "release_backup(text) void",
     ] {
         out.push(ask(&format!("partita.{signature}")));
     }

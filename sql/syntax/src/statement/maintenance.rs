@@ -73,17 +73,14 @@ impl MaintenanceStatement {
 pub(crate) fn begins(tokens: &[TokenWithSpan]) -> bool {
     const VERBS: [&str; 6] = ["vacuum", "analyze", "analyse", "cluster", "reindex", "checkpoint"];
     let Some(Token::Word(word)) = significant(tokens).next().map(|(_, first)| &first.token) else { return false };
-    word.quote_style.is_none() && VERBS.iter().any(|verb| word.value.eq_ignore_ascii_case(verb)) || alters_own_setting(tokens)
+    word.quote_style.is_none() && VERBS.iter().any(|verb| word.value.eq_ignore_ascii_case(verb)) || alters_system(tokens)
 }
 
-/// Whether the tokens begin `ALTER SYSTEM { SET | RESET } partita.…`.
-fn alters_own_setting(tokens: &[TokenWithSpan]) -> bool {
+/// Whether the tokens begin `ALTER SYSTEM { SET | RESET }`.
+fn alters_system(tokens: &[TokenWithSpan]) -> bool {
     let mut words = significant(tokens).map_while(|(_, token)| if let Token::Word(word) = &token.token { Some(word) } else { None });
     let mut takes = |keywords: &[Keyword]| words.next().is_some_and(|word| keywords.contains(&word.keyword));
-    takes(&[Keyword::ALTER])
-        && takes(&[Keyword::SYSTEM])
-        && takes(&[Keyword::SET, Keyword::RESET])
-        && words.next().and_then(|name| name.value.split('.').next()).is_some_and(|prefix| prefix.eq_ignore_ascii_case("partita"))
+    takes(&[Keyword::ALTER]) && takes(&[Keyword::SYSTEM]) && takes(&[Keyword::SET, Keyword::RESET])
 }
 
 /// Parses one that [`begins`].

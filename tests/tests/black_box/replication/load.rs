@@ -13,13 +13,13 @@ const PAUSE: Duration = Duration::from_millis(5);
 
 /// What one client has seen. It ends at its first error.
 #[derive(Debug)]
-pub(super) struct Tally {
-    pub(super) acknowledged: u64,
-    pub(super) error: Option<ClientError>,
+pub(crate) struct Tally {
+    pub(crate) acknowledged: u64,
+    pub(crate) error: Option<ClientError>,
 }
 
 /// Clients that are running.
-pub(super) struct Load {
+pub(crate) struct Load {
     /// `u64::MAX` for a client that has ended.
     acknowledged: Vec<AtomicU64>,
     is_over: AtomicBool,
@@ -27,7 +27,7 @@ pub(super) struct Load {
 
 impl Load {
     /// Waits until each client that has not failed has had a transaction acknowledged that began after this call.
-    pub(super) fn await_progress(&self) {
+    pub(crate) fn await_progress(&self) {
         let targets: Vec<u64> = self.acknowledged.iter().map(|count| count.load(Ordering::SeqCst).saturating_add(2)).collect();
         let is_reached = || self.acknowledged.iter().zip(&targets).all(|(count, target)| count.load(Ordering::SeqCst) >= *target);
         assert!(wait::until(SOON, || is_reached().then_some(())).is_some(), "the clients do not commit");
@@ -44,7 +44,7 @@ impl Drop for Ending<'_> {
 }
 
 /// Runs `transaction` on each client, with the client's place, from before `scenario` until after it.
-pub(super) fn under_load(
+pub(crate) fn under_load(
     clients: Vec<Client>,
     transaction: impl Fn(&mut Client, usize) -> Result<(), ClientError> + Sync,
     scenario: impl FnOnce(&Load),

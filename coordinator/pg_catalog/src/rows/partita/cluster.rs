@@ -65,6 +65,7 @@ fn partition_rows(
             group_number(partition.group),
             reads,
             writes,
+            big(rows.len() as u64 + 1),
         ]);
     }
     rows
@@ -135,6 +136,16 @@ pub(crate) fn workers(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
 /// The coordinators that the catalog has heard of lately.
 pub(crate) fn coordinators(reading: &Reading<'_>) -> Vec<Row> {
     reading.catalog.coordinators().map(|known| vec![text(&known.name), text(&known.address)]).collect()
+}
+
+/// Only superusers see where backups are.
+pub(crate) fn backup_holds(reading: &Reading<'_>) -> Vec<Row> {
+    let is_shown = reading.catalog.is_superuser(reading.system.settings.role);
+    let row = |hold: &std::sync::Arc<catalog::objects::backups::Hold>| {
+        let location = if is_shown { text(&hold.location) } else { NULL };
+        vec![text(&hold.name), location, Datum::Timestamp(catalog::oracle::physical_micros(hold.at)), Datum::Timestamp(hold.expires)]
+    };
+    reading.catalog.holds().map(row).collect()
 }
 
 /// What open transactions have put into the catalog for the workers to know.

@@ -48,9 +48,8 @@ pub(crate) fn problems(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
         vec![text(kind), group, worker, text(problem.text), text(advice)]
     };
     async move {
-        let (survey, rumours) = tokio::join!(reading.survey(), reading.rumours());
-        let of_cluster = health::problems(&survey).into_iter().chain(health::slow_workers(&rumours));
-        of_cluster.chain(health::damaged_indexes(&survey.state)).map(row).collect()
+        let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
+        health::all_problems(coordinator).await.into_iter().map(row).collect()
     }
     .boxed()
 }

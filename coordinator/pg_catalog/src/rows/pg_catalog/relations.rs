@@ -557,8 +557,8 @@ pub(crate) fn index_keys(index: &ListedIndex<'_>) -> (Datum, Datum) {
     (int2s(index.attnums()), int2s(bits))
 }
 
-/// The indexes of users' tables. How often they are read is not counted.
-pub(crate) fn pg_stat_user_indexes(reading: &Reading<'_>) -> Vec<Row> {
+/// The indexes of users' tables. Blocks are not counted.
+pub(crate) fn pg_statio_user_indexes(reading: &Reading<'_>) -> Vec<Row> {
     let row = |index: ListedIndex<'_>| {
         let names = [reading.schema(index.schema), text(&index.table.name), text(index.name)];
         [oid(index.table.oid), oid(index.oid)].into_iter().chain(names).collect()

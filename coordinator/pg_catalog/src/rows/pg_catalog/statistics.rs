@@ -1,15 +1,13 @@
-//! Extended statistics, and the row counts of tables.
+//! Extended statistics.
 
 use catalog::objects::statistics::Statistics;
 use common::datum::Datum;
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use schema::built_in::objects;
 use schema::names;
 use types::text::quoting::quote_ident;
 
 use crate::context::SystemContext;
-use crate::rows::{NULL, Reading, Row, big, int2s, oid, text};
+use crate::rows::{NULL, Reading, Row, int2s, oid, text};
 
 pub(crate) fn pg_statistic_ext(reading: &Reading<'_>) -> Vec<Row> {
     let row = |statistics: &std::sync::Arc<Statistics>| {
@@ -49,20 +47,4 @@ pub(crate) fn definition(system: &SystemContext, wanted: u32) -> Option<String> 
     let kinds = if statistics.kinds.len() == 3 { String::new() } else { format!(" ({})", words.collect::<Vec<_>>().join(", ")) };
     let (name, table) = (names::qualified(schema, &statistics.name), system.relation_name(statistics.table)?);
     Some(format!("CREATE STATISTICS {name}{kinds} ON {} FROM {table}", columns(system, wanted)?))
-}
-
-/// Rows are counted by the workers; what PostgreSQL counts besides is unknown.
-pub(crate) fn pg_stat_user_tables(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
-    async move {
-        let sizes = reading.sizes().await;
-        let row = |table: &catalog::objects::Table| {
-            let live = sizes.relation(reading.catalog, table.storage).map_or(NULL, |size| big(size.rows));
-            let mut row = vec![oid(table.oid), reading.schema(table.schema), text(&table.name)];
-            row.extend(std::iter::repeat_n(NULL, 8));
-            row.push(live);
-            row
-        };
-        reading.catalog.tables().map(|table| row(table)).collect()
-    }
-    .boxed()
 }

@@ -1,0 +1,94 @@
+//! What a coordinator has counted, as others ask for it ([`crate::coordinator_api::CoordinatorApi::statistics`]).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use common::ids::{Oid, RelationId};
+use serde::{Deserialize, Serialize};
+use telemetry::tally::Uses;
+
+/// Which part of [`Statistics`] is wanted, or is to be forgotten.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum StatisticsCall {
+    Statements,
+    Uses,
+    Throughput,
+    Load,
+    /// Those with that role, database and id; 0 stands for any.
+    ResetStatements(StatementKey),
+    /// Those of the tables of that database.
+    ResetUses(Oid),
+}
+
+/// The parts that were not asked for are empty.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Statistics {
+    pub statements: Vec<(StatementKey, StatementTotals)>,
+    pub uses: Vec<Uses>,
+    pub throughput: Vec<Throughput>,
+    pub load: Vec<LoadCell>,
+}
+
+/// What makes calls those of one statement.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct StatementKey {
+    pub role: Oid,
+    pub database: Oid,
+    /// The hash of its text without constants.
+    pub id: i64,
+}
+
+/// The calls of a statement that have succeeded. Times are in milliseconds.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct StatementTotals {
+    pub text: Arc<str>,
+    /// Of a recent call; empty for a statement without one.
+    pub plan: Option<Arc<str>>,
+    pub calls: u64,
+    pub rows: u64,
+    pub partitions: u64,
+    pub partitions_max: u64,
+    pub time: f64,
+    pub time_squared: f64,
+    pub time_min: f64,
+    pub time_max: f64,
+}
+
+impl StatementTotals {
+    /// Adds other calls of the same statement.
+    pub fn add(&mut self, more: &Self) {
+        self.time_min = if self.calls == 0 { more.time_min } else { self.time_min.min(more.time_min) };
+        (self.time_max, self.partitions_max) = (self.time_max.max(more.time_max), self.partitions_max.max(more.partitions_max));
+        (self.time, self.time_squared) = (self.time + more.time, self.time_squared + more.time_squared);
+        (self.calls, self.rows, self.partitions) = (self.calls + more.calls, self.rows + more.rows, self.partitions + more.partitions);
+        if more.plan.is_some() {
+            self.plan.clone_from(&more.plan);
+        }
+    }
+}
+
+/// One coordinator's statements in one period.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Throughput {
+    /// The end of the period, in microseconds since 1970 UTC.
+    pub at: i64,
+    pub coordinator: Arc<str>,
+    pub statements_per_s: f64,
+    pub errors_per_s: f64,
+    /// In seconds.
+    pub median: Option<f64>,
+    pub p99: Option<f64>,
+}
+
+/// The load on some neighbouring keys at one time.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LoadCell {
+    /// As [`Throughput::at`].
+    pub at: i64,
+    pub relation: RelationId,
+    /// The first and the last key that were sampled.
+    pub first: Bytes,
+    pub last: Bytes,
+    pub reads_per_s: f64,
+    pub writes_per_s: f64,
+}

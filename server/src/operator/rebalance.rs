@@ -1,0 +1,105 @@
+//! `partita rebalance` and `partita drain`: clients of a running cluster that show a plan, ask, and follow it to its end.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use super::session::{Session, bar, show};
+use crate::arguments::OperatorArguments;
+use crate::error::ServerError;
+
+/// Between looks at a running plan.
+const PAUSE: Duration = Duration::from_millis(250);
+const STEPS_SHOWN: usize = 40;
+
+/// Drains a worker, or else rebalances the cluster. Ends with an error unless the plan is done or declined.
+pub(crate) async fn run(drained: Option<u32>, operator: &OperatorArguments) -> Result<(), ServerError> {
+    let planning = Planning { session: Session::connect(&operator.connection).await?, is_agreed: operator.yes };
+    let plan = match drained {
+        Some(worker) => planning.drain(worker).await?,
+        None => planning.rebalance().await?,
+    };
+    match plan {
+        Some(plan) => planning.follow(&plan).await,
+        None => Ok(()),
+    }
+}
+
+struct Planning {
+    session: Session,
+    is_agreed: bool,
+}
+
+impl Planning {
+    async fn agrees(&self) -> Result<bool, ServerError> {
+        if self.is_agreed {
+            return Ok(true);
+        }
+        show("Go on? [y/N] ")?;
+        // The runtime would wait for one of its own threads when the process is interrupted.
+        let (sender, answer) = tokio::sync::oneshot::channel();
+        std::thread::spawn(move || sender.send(std::io::stdin().lines().next()));
+        let is_yes = matches!(answer.await, Ok(Some(Ok(line))) if ["y", "yes"].contains(&line.trim().to_lowercase().as_str()));
+        if !is_yes {
+            show("Nothing was changed.\n")?;
+        }
+        Ok(is_yes)
+    }
+
+    /// Shows a plan's steps and figures; answers whether it has any steps.
+    async fn describe(&self, plan: &str) -> Result<bool, ServerError> {
+        let route = "' from worker ' || from_worker || ' to ' || to_worker || ', ' || pg_size_pretty(bytes)";
+        let sql = format!("SELECT concat('  ', what, {route}, E'\\n') FROM partita.rebalance_steps WHERE plan = {plan} ORDER BY step");
+        let steps = self.session.lines(&sql).await?;
+        if steps.is_empty() {
+            return Ok(false);
+        }
+        let figures = "pg_size_pretty(bytes), ', about ' || ceil(estimated_seconds) || ' s', \
+            ', imbalance from ' || round(imbalance_before::numeric, 2) || ' to ' || round(imbalance_after::numeric, 2)";
+        let figures = self.session.value(&format!("SELECT concat({figures}) FROM partita.rebalance_plans WHERE plan = {plan}")).await?;
+        show(&format!("Plan {plan}: {} step(s), {figures}\n{}", steps.len(), steps[..steps.len().min(STEPS_SHOWN)].concat()))?;
+        if steps.len() > STEPS_SHOWN {
+            show("  partita.rebalance_steps has the rest.\n")?;
+        }
+        Ok(true)
+    }
+
+    async fn rebalance(&self) -> Result<Option<String>, ServerError> {
+        let plan = self.session.value("SELECT partita.plan_rebalance()").await?;
+        if !self.describe(&plan).await? {
+            return show("No move would make the cluster more even.\n").map(|()| None);
+        }
+        let is_approved = self.agrees().await?;
+        self.session.lines(&format!("SELECT partita.{}({plan})", if is_approved { "approve_plan" } else { "cancel_plan" })).await?;
+        Ok(is_approved.then_some(plan))
+    }
+
+    async fn drain(&self, worker: u32) -> Result<Option<String>, ServerError> {
+        let address = self.session.value(&format!("SELECT address FROM partita.workers WHERE worker = {worker}")).await?;
+        // The cluster itself refuses a worker that it does not know.
+        if !address.is_empty() {
+            show(&format!("Worker {worker} ({address}) gives up all its partitions and copies, and leaves the cluster.\n"))?;
+            if !self.agrees().await? {
+                return Ok(None);
+            }
+        }
+        let plan = self.session.value(&format!("SELECT partita.drain_worker({worker})")).await?;
+        self.describe(&plan).await?;
+        Ok(Some(plan))
+    }
+
+    async fn follow(&self, plan: &str) -> Result<(), ServerError> {
+        let sql = format!("SELECT floor(progress * 100)::int FROM partita.rebalance_plans WHERE plan = {plan} AND state = 'running'");
+        let is_terminal = std::io::stdout().is_terminal();
+        while let Ok(percent) = self.session.value(&sql).await?.parse() {
+            if is_terminal {
+                show(&format!("{}\r", bar(percent)))?;
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+        if is_terminal {
+            show("\x1b[K")?;
+        }
+        self.session.lines(&format!("SELECT partita.wait_plan({plan})")).await?;
+        show(&format!("Plan {plan} is done.\n"))
+    }
+}
