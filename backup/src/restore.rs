@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::backup::{Call, RESTORE_APPLICATION, Reply, Request, restored, state_of};
-use catalog::delta::Entry;
 use catalog::oracle::at_micros;
+use catalog::state::delta::Entry;
 use common::ids::{RelationId, Timestamp};
 use futures::stream::LocalBoxStream;
 use futures::{StreamExt, TryStreamExt};

@@ -16,13 +16,13 @@ use rpc::upkeep_api::{Exported, Versions};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::delta::{Delta, Entry};
 use crate::error::CatalogError;
 use crate::objects::backups::{Hold, Restore};
 use crate::objects::{Enforcement, IndexState, PartitionMap, Sequence, Table};
 use crate::sequences::Stand;
 use crate::state::CatalogState;
 use crate::state::changes::Change;
+use crate::state::delta::{Delta, Entry};
 
 /// The first version of the protocol whose nodes respect a hold.
 pub const FIRST_PROTOCOL: u32 = 5;

@@ -14,10 +14,10 @@ use rpc::identity::{CatalogPosition, ClusterId};
 use tokio::sync::{SetOnce, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::delta::Delta;
 use crate::error::{CatalogError, MISMATCH};
 use crate::service::CatalogService;
 use crate::state::CatalogState;
+use crate::state::delta::Delta;
 
 /// Between attempts to reach the catalog: doubled each time, up to the second.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -170,7 +170,7 @@ mod tests {
     use common::clock::SystemClock;
 
     use super::*;
-    use crate::delta::Entry;
+    use crate::state::delta::Entry;
 
     #[tokio::test]
     async fn a_state_that_cannot_be_read_ends_the_following() {

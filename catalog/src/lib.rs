@@ -4,7 +4,6 @@
 //! | --- | --- |
 //! | [`objects`] | the definitions of tables, indexes, routines, roles and all other objects, as plain values |
 //! | [`state`] | [`state::CatalogState`], an immutable snapshot of them all, and the changes that lead to the next one |
-//! | [`delta`] | the difference between two states, as it is stored and sent |
 //! | [`transaction_state`] | the catalog as a transaction with uncommitted schema changes sees it |
 //! | [`dependencies`] | what a bound statement depends on, so that a cached statement need not hold a state |
 //! | [`placement`] | partition maps for new relations |
@@ -20,7 +19,6 @@
 
 pub mod backup;
 pub mod client;
-pub mod delta;
 pub mod dependencies;
 pub mod error;
 pub mod objects;

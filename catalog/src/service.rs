@@ -485,7 +485,7 @@ mod tests {
         let mut updates = service.watch().await.unwrap();
         updates.next().await.unwrap().unwrap();
         service.heard_of_coordinator("new".to_owned(), "host:1".to_owned()).unwrap();
-        let delta: crate::delta::Delta = rmp_serde::from_slice(&updates.next().await.unwrap().unwrap().delta).unwrap();
+        let delta: crate::state::delta::Delta = rmp_serde::from_slice(&updates.next().await.unwrap().unwrap().delta).unwrap();
         assert_eq!(delta.entries.iter().map(|entry| entry.key.as_str()).collect::<Vec<_>>(), ["coordinator/new"]);
     }
 

@@ -5,6 +5,7 @@
 //! | modules | contents |
 //! | --- | --- |
 //! | [`changes`], `apply` | what a proposal consists of, and the pure function from a state and changes to the next state |
+//! | [`delta`] | the difference between two states, as it is stored and sent |
 //! | `contents`, `collection`, `terms` | the stored part of a state: persistent maps with secondary indexes |
 //! | `derived`, `row_types` | what is computed from the contents |
 //! | `projection` | the part that a session sees: one database, without other transactions' uncommitted objects |
@@ -15,7 +16,7 @@
 //! | [`databases`], `renumbering` | creating, copying and dropping databases |
 //! | `roles`, `policies`, `statistics`, `temporary` | changes and lookups for these kinds of object |
 //!
-//! Derived data and projections are updated from the difference to the previous state. The same difference is what is stored and sent ([`crate::delta`]).
+//! Derived data and projections are updated from the difference to the previous state. The same difference is what is stored and sent ([`delta`]).
 //!
 //! A state remembers when a key space was dropped ([`Dropped`]) or its partitions got new epochs, so that a scan with an older snapshot can continue with
 //! its old plan.
@@ -27,6 +28,7 @@ pub(crate) mod cluster;
 pub(crate) mod collection;
 pub(crate) mod contents;
 pub mod databases;
+pub mod delta;
 pub(crate) mod derived;
 mod lookups;
 pub mod pending;

@@ -3,7 +3,7 @@
 //!
 //! | key of an entry | value (MessagePack with named fields) |
 //! | --- | --- |
-//! | kind and id, as `table/16384` | the object ([`crate::delta`]) |
+//! | kind and id, as `table/16384` | the object ([`crate::state::delta`]) |
 //! | `stand/OID` | where a sequence stands |
 //! | `node/WORKER` | [`NodeRecord`] |
 //! | `proposal/SLOT` | the id and the version of a recent proposal |
@@ -41,10 +41,10 @@ use self::entries::{Header, Writer};
 use self::file::DiskFile;
 use self::load::{Loaded, load};
 use self::marks::Marks;
-use crate::delta::{Delta, Entry};
 use crate::error::CatalogError;
 use crate::sequences::Stand;
 use crate::state::CatalogState;
+use crate::state::delta::{Delta, Entry};
 
 const FORMAT: u64 = 2;
 const ENTRIES_FILE: &str = "catalog.redb";

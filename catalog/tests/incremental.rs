@@ -6,12 +6,12 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use catalog::delta::{Delta, Entry};
 use catalog::dependencies::Dependencies;
 use catalog::objects::databases::{POSTGRES, TEMPLATE1};
 use catalog::objects::roles::{BOOTSTRAP, ObjectPrivileges};
 use catalog::objects::{Comment, Index, Partition, PartitionMap, Schema, Table};
 use catalog::state::changes::{Change, RoleChange};
+use catalog::state::delta::{Delta, Entry};
 use catalog::state::pending::Step;
 use catalog::state::{CatalogState, PUBLIC_SCHEMA};
 use catalog::transaction_state::TransactionState;

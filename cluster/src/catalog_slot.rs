@@ -8,8 +8,8 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use catalog::delta::Entry;
 use catalog::service::CatalogService;
+use catalog::state::delta::Entry;
 use catalog::store::Store as CatalogStore;
 use catalog::store::replicated::{Contents, Sink};
 use common::clock::Clock;

@@ -18,11 +18,14 @@ use arrow::error::ArrowError;
 use crate::datum::Datum;
 use crate::interval::Interval;
 use crate::numeric::Numeric;
-use crate::row::{Field, RowError, RowReader, encode_array, stored_element};
+use crate::row::{Field, RowError, RowReader, encode_array, stored_element, unscaled_from, width_of};
 use crate::types::{Scalar, SqlType};
 
 /// Digits that a Decimal128 can have.
 const DECIMAL128_DIGITS: u16 = 38;
+
+/// Room that a builder takes at first for a value of any length.
+const VALUE_BYTES: usize = 16;
 
 enum Column {
     Bool(BooleanBuilder),
@@ -44,25 +47,56 @@ enum Column {
 }
 
 impl Column {
-    fn new(ty: SqlType) -> Self {
+    fn new(ty: SqlType, rows: usize) -> Self {
         match ty.arrow() {
-            DataType::Boolean => Self::Bool(BooleanBuilder::new()),
-            DataType::Int16 => Self::Int2(Int16Builder::new()),
-            DataType::Int32 => Self::Int4(Int32Builder::new()),
-            DataType::Int64 => Self::Int8(Int64Builder::new()),
-            DataType::Float32 => Self::Float4(Float32Builder::new()),
-            DataType::Float64 => Self::Float8(Float64Builder::new()),
-            ty @ DataType::Decimal128(..) => Self::Unscaled(Decimal128Builder::new().with_data_type(ty)),
-            DataType::Binary => Self::Binary(BinaryBuilder::new()),
-            DataType::FixedSizeBinary(_) => Self::Uuid(FixedSizeBinaryBuilder::new(16)),
-            DataType::Date32 => Self::Date(Date32Builder::new()),
-            DataType::Time64(_) => Self::Time(Time64MicrosecondBuilder::new()),
-            ty @ DataType::Timestamp(..) => Self::Timestamp(TimestampMicrosecondBuilder::new().with_data_type(ty)),
-            DataType::Interval(_) => Self::Interval(IntervalMonthDayNanoBuilder::new()),
-            DataType::UInt32 => Self::Oid(UInt32Builder::new()),
+            DataType::Boolean => Self::Bool(BooleanBuilder::with_capacity(rows)),
+            DataType::Int16 => Self::Int2(Int16Builder::with_capacity(rows)),
+            DataType::Int32 => Self::Int4(Int32Builder::with_capacity(rows)),
+            DataType::Int64 => Self::Int8(Int64Builder::with_capacity(rows)),
+            DataType::Float32 => Self::Float4(Float32Builder::with_capacity(rows)),
+            DataType::Float64 => Self::Float8(Float64Builder::with_capacity(rows)),
+            ty @ DataType::Decimal128(..) => Self::Unscaled(Decimal128Builder::with_capacity(rows).with_data_type(ty)),
+            DataType::Binary => Self::Binary(BinaryBuilder::with_capacity(rows, rows * VALUE_BYTES)),
+            DataType::FixedSizeBinary(_) => Self::Uuid(FixedSizeBinaryBuilder::with_capacity(rows, 16)),
+            DataType::Date32 => Self::Date(Date32Builder::with_capacity(rows)),
+            DataType::Time64(_) => Self::Time(Time64MicrosecondBuilder::with_capacity(rows)),
+            ty @ DataType::Timestamp(..) => Self::Timestamp(TimestampMicrosecondBuilder::with_capacity(rows).with_data_type(ty)),
+            DataType::Interval(_) => Self::Interval(IntervalMonthDayNanoBuilder::with_capacity(rows)),
+            DataType::UInt32 => Self::Oid(UInt32Builder::with_capacity(rows)),
             DataType::Null => Self::Void(0),
-            _ => Self::Text(StringBuilder::new()),
+            _ => Self::Text(StringBuilder::with_capacity(rows, rows * VALUE_BYTES)),
         }
+    }
+
+    /// Takes a value in its stored form.
+    #[inline(always)]
+    fn append_stored(&mut self, bytes: &[u8]) -> Result<(), RowError> {
+        fn sized<const N: usize>(bytes: &[u8]) -> Result<[u8; N], RowError> {
+            bytes.first_chunk().copied().ok_or(RowError::Malformed("short column"))
+        }
+        match self {
+            Self::Bool(b) => b.append_value(sized::<1>(bytes)? != [0]),
+            Self::Int2(b) => b.append_value(i16::from_le_bytes(sized(bytes)?)),
+            Self::Int4(b) => b.append_value(i32::from_le_bytes(sized(bytes)?)),
+            Self::Int8(b) => b.append_value(i64::from_le_bytes(sized(bytes)?)),
+            Self::Float4(b) => b.append_value(Some(f32::from_le_bytes(sized(bytes)?)).filter(|v| !v.is_nan()).unwrap_or(f32::NAN)),
+            Self::Float8(b) => b.append_value(Some(f64::from_le_bytes(sized(bytes)?)).filter(|v| !v.is_nan()).unwrap_or(f64::NAN)),
+            Self::Unscaled(b) => b.append_value(unscaled_from(bytes)?),
+            Self::Binary(b) => b.append_value(bytes),
+            Self::Text(b) => b.append_value(std::str::from_utf8(bytes).map_err(|_| RowError::Malformed("text is not UTF-8"))?),
+            Self::Uuid(b) => b.append_value(bytes).map_err(|_| RowError::Malformed("short column"))?,
+            Self::Date(b) => b.append_value(i32::from_le_bytes(sized(bytes)?)),
+            Self::Time(b) => b.append_value(i64::from_le_bytes(sized(bytes)?)),
+            Self::Timestamp(b) => b.append_value(i64::from_le_bytes(sized(bytes)?)),
+            Self::Interval(b) => {
+                let [m0, m1, m2, m3, d0, d1, d2, d3, micros @ ..] = sized::<16>(bytes)?;
+                let (months, days) = (i32::from_le_bytes([m0, m1, m2, m3]), i32::from_le_bytes([d0, d1, d2, d3]));
+                b.append_value(arrow_interval(Interval { months, days, micros: i64::from_le_bytes(micros) }));
+            }
+            Self::Oid(b) => b.append_value(u32::from_le_bytes(sized(bytes)?)),
+            Self::Void(n) => *n += 1,
+        }
+        Ok(())
     }
 
     fn append(&mut self, ty: SqlType, field: Field<'_>) -> Result<(), RowError> {
@@ -136,25 +170,24 @@ impl Column {
 /// Collects stored rows into a batch with chosen columns. One builder serves a whole scan: [`BatchBuilder::finish`] leaves it empty.
 pub struct BatchBuilder {
     schema: SchemaRef,
-    types: Vec<SqlType>,
-    missing: Vec<Datum>,
-    /// For each stored column, the builder that takes it; columns past the last wanted one are absent.
-    targets: Vec<Option<usize>>,
-    builders: Vec<(SqlType, Column)>,
+    /// For each stored column its width, and the builder that takes it; columns past the last wanted one are absent.
+    steps: Vec<(Option<u8>, Option<usize>)>,
+    /// With the value for rows that lack the column.
+    builders: Vec<(SqlType, Datum, Column)>,
     rows: usize,
 }
 
 impl BatchBuilder {
     /// `types` and `missing` describe the stored row (see [`crate::row::decode_row`]); `projection` lists stored columns in output
-    /// order, each at most once, and `schema` has one field for each.
-    pub fn new(types: Vec<SqlType>, missing: Vec<Datum>, projection: &[usize], schema: SchemaRef) -> Self {
+    /// order, each at most once, and `schema` has one field for each. It has room for so many `rows` at first.
+    pub fn new((types, missing): (&[SqlType], &[Datum]), projection: &[usize], schema: SchemaRef, rows: usize) -> Self {
         let last = projection.iter().max().map_or(0, |c| c + 1);
-        let mut targets = vec![None; last];
+        let mut steps: Vec<_> = types[..last].iter().map(|ty| (width_of(*ty), None)).collect();
         for (out, &stored) in projection.iter().enumerate() {
-            targets[stored] = Some(out);
+            steps[stored].1 = Some(out);
         }
-        let builders = projection.iter().map(|&c| (types[c], Column::new(types[c]))).collect();
-        Self { schema, types, missing, targets, builders, rows: 0 }
+        let builder = |&c: &usize| (types[c], missing.get(c).cloned().unwrap_or(Datum::Null), Column::new(types[c], rows));
+        Self { schema, steps, builders: projection.iter().map(builder).collect(), rows: 0 }
     }
 
     /// Rows collected since the last [`Self::finish`].
@@ -170,13 +203,14 @@ impl BatchBuilder {
     /// Takes one stored row.
     pub fn append(&mut self, row: &[u8]) -> Result<(), RowError> {
         let mut reader = RowReader::new(row)?;
-        for (stored, target) in self.targets.iter().enumerate() {
-            let field = reader.next_field(self.types[stored])?;
-            let Some(target) = *target else { continue };
-            let (ty, column) = &mut self.builders[target];
-            match field {
-                Some(field) => column.append(*ty, field)?,
-                None => append_datum(column, *ty, self.missing.get(stored).unwrap_or(&Datum::Null))?,
+        for &(width, target) in &self.steps {
+            let stored = reader.next_bytes(width)?;
+            let Some(target) = target else { continue };
+            let (ty, missing, column) = &mut self.builders[target];
+            match stored {
+                Some(Some(bytes)) => column.append_stored(bytes)?,
+                Some(None) => column.append_null(),
+                None => append_datum(column, *ty, missing)?,
             }
         }
         self.rows += 1;
@@ -185,7 +219,7 @@ impl BatchBuilder {
 
     /// The rows as a batch.
     pub fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
-        let columns = self.builders.iter_mut().map(|(_, c)| c.finish()).collect();
+        let columns = self.builders.iter_mut().map(|(.., c)| c.finish()).collect();
         let options = RecordBatchOptions::new().with_row_count(Some(std::mem::take(&mut self.rows)));
         RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)
     }
@@ -226,7 +260,8 @@ fn append_datum(column: &mut Column, ty: SqlType, value: &Datum) -> Result<(), R
 
 /// An array of `ty` (its [`SqlType::arrow`]) with these values.
 pub fn array_from<'a>(ty: SqlType, values: impl IntoIterator<Item = &'a Datum>) -> Result<ArrayRef, RowError> {
-    let mut column = Column::new(ty);
+    let values = values.into_iter();
+    let mut column = Column::new(ty, values.size_hint().0);
     for value in values {
         append_datum(&mut column, ty, value)?;
     }
@@ -235,7 +270,7 @@ pub fn array_from<'a>(ty: SqlType, values: impl IntoIterator<Item = &'a Datum>) 
 
 /// A list for each value, which is an array of values of type `element` or NULL: the Arrow form of sets.
 pub fn lists_from<'a>(element: SqlType, values: impl IntoIterator<Item = &'a Datum>) -> Result<ListArray, RowError> {
-    let (mut elements, mut lengths, mut valid) = (Column::new(element), Vec::new(), Vec::new());
+    let (mut elements, mut lengths, mut valid) = (Column::new(element, 0), Vec::new(), Vec::new());
     for value in values {
         let list: &[Datum] = if let Datum::Array(array) = value { array } else { &[] };
         for value in list {
@@ -321,6 +356,19 @@ mod tests {
     use crate::row::encode_row;
 
     #[test]
+    fn columns_are_passed_over_as_they_are_read() {
+        // A value of any length has one byte here.
+        let row = [[1, 2, 0, 0, 1].as_slice(), &[0; 40]].concat();
+        let scalars = crate::types::SCALARS.iter().map(|row| SqlType::from(row.0));
+        for ty in scalars.clone().chain(scalars.map(SqlType::array_of)).chain([SqlType::numeric(10, 2), SqlType::numeric(60, 2)]) {
+            let (mut read, mut passed) = (RowReader::new(&row).unwrap(), RowReader::new(&row).unwrap());
+            read.next_field(ty).unwrap();
+            passed.next_bytes(width_of(ty)).unwrap();
+            assert_eq!(format!("{read:?}"), format!("{passed:?}"), "{ty}");
+        }
+    }
+
+    #[test]
     fn a_list_may_be_longer_than_a_stored_row() {
         let ty = SqlType::array_of(Scalar::Int4.into());
         let long = Datum::Array((0..100_000).map(Datum::Int4).collect());
@@ -351,7 +399,7 @@ mod tests {
         ];
         let projection = [3, 0, 2, 4];
         let fields: Vec<_> = projection.iter().map(|&c| ArrowField::new(format!("c{c}"), types[c].arrow(), true)).collect();
-        let mut builder = BatchBuilder::new(types.clone(), Vec::new(), &projection, Arc::new(Schema::new(fields)));
+        let mut builder = BatchBuilder::new((&types, &[]), &projection, Arc::new(Schema::new(fields)), 0);
         for row in &rows {
             let mut bytes = Vec::new();
             encode_row(&types, row, &mut bytes).unwrap();

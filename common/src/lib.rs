@@ -1,5 +1,5 @@
 //! What every other crate of Partita may use: names for things (ids), PostgreSQL's types and values, the row format,
-//! SQLSTATE codes and the error trait, the clock, the task spawner and the interruption of long computations.
+//! SQLSTATE codes and the error trait, the clock, the task spawner, spare memory and the interruption of long computations.
 //!
 //! Invariant: nothing here knows a node, a disk, a socket or a plan. Arrow is known (columns are how batches travel),
 //! DataFusion is not.
@@ -24,9 +24,12 @@ pub mod numeric;
 pub mod ranges;
 pub mod row;
 pub mod simulation;
+pub mod spare_memory;
 pub mod sqlstate;
 pub mod tasks;
 pub mod type_aliases;
 pub mod types;
 pub mod user_types;
-pub mod version;
+
+/// What `server_version` reports: PostgreSQL's number, for clients that ask which features there are, and our own.
+pub const SERVER_VERSION: &str = "15.18 (Partita 0.1)";

@@ -23,6 +23,7 @@
 //! A row may have fewer columns than its table: columns that were added later and are missing here read as the table's
 //! "missing value" for them, which the caller supplies.
 
+use arrow::datatypes::DataType;
 use bytes::Bytes;
 
 use crate::array::{Array, DIMENSIONS_MAX, Dimension, element_count};
@@ -208,6 +209,16 @@ pub enum Field<'a> {
     Array(&'a [u8]),
 }
 
+/// The bytes that each value of a type takes in a row; `None` if they begin with their length.
+pub fn width_of(ty: SqlType) -> Option<u8> {
+    match ty.arrow() {
+        DataType::Boolean => Some(1),
+        DataType::FixedSizeBinary(_) => Some(16),
+        DataType::Decimal128(..) => None,
+        other => other.primitive_width().and_then(|width| u8::try_from(width).ok()),
+    }
+}
+
 /// Reads the columns of a stored row in order, without a copy.
 #[derive(Clone, Debug)]
 pub struct RowReader<'a> {
@@ -253,18 +264,39 @@ impl<'a> RowReader<'a> {
         self.read(ty).map(Some)
     }
 
+    /// The bytes of the next column, which has this [`width_of`] its type, without a look at them: `Some(None)` for NULL, `None` past the last one.
+    #[inline(always)]
+    pub fn next_bytes(&mut self, width: Option<u8>) -> Result<Option<Option<&'a [u8]>>, RowError> {
+        let i = self.next;
+        if i >= self.count {
+            return Ok(None);
+        }
+        self.next += 1;
+        if self.bitmap[i / 8] & (1 << (i % 8)) != 0 {
+            return Ok(Some(None));
+        }
+        let bytes = match width {
+            Some(width) => self.take_slice(width.into())?,
+            None => self.take_bytes()?,
+        };
+        Ok(Some(Some(bytes)))
+    }
+
+    #[inline(always)]
     fn take<const N: usize>(&mut self) -> Result<&'a [u8; N], RowError> {
         let (head, rest) = self.rest.split_first_chunk::<N>().ok_or(RowError::Malformed("short column"))?;
         self.rest = rest;
         Ok(head)
     }
 
+    #[inline(always)]
     fn take_slice(&mut self, len: usize) -> Result<&'a [u8], RowError> {
         let (head, rest) = self.rest.split_at_checked(len).ok_or(RowError::Malformed("short column"))?;
         self.rest = rest;
         Ok(head)
     }
 
+    #[inline(always)]
     fn take_bytes(&mut self) -> Result<&'a [u8], RowError> {
         let (mut len, mut shift) = (0_usize, 0);
         loop {
@@ -356,11 +388,14 @@ impl<'a> ArrayReader<'a> {
     }
 }
 
-fn unscaled_from(bytes: &[u8]) -> Result<i128, RowError> {
-    let last = *bytes.last().ok_or(RowError::Malformed("empty numeric"))?;
-    let mut full = [if last & 0x80 == 0 { 0 } else { 0xff }; 16];
-    full.get_mut(..bytes.len()).ok_or(RowError::Malformed("long numeric"))?.copy_from_slice(bytes);
-    Ok(i128::from_le_bytes(full))
+#[inline]
+pub(crate) fn unscaled_from(bytes: &[u8]) -> Result<i128, RowError> {
+    match bytes.split_last() {
+        Some((high, low)) if low.len() < 16 => {
+            Ok(low.iter().rfold(high.cast_signed().into(), |sum: i128, byte| sum << 8 | i128::from(*byte)))
+        }
+        _ => Err(RowError::Malformed("length of a numeric")),
+    }
 }
 
 impl Field<'_> {

@@ -120,7 +120,9 @@ const keysOf = (cell) => (cell.first_rank === cell.last_rank ? `Key ${cell.first
 export function heatMap(cells) {
   if (!cells.length) return h('p', { class: 'faint' }, 'No load by key in the last 15 minutes, or this role may not read all rows of the table.');
   const { grid, columns, rows, first } = heatGrid(cells);
-  const [width, height, top] = [1440, 720, largest(grid.flat().map((place) => place.load))];
+  // The scale ends at a typical period's peak, so that one burst does not darken all the rest.
+  const peaks = grid.map((column) => largest(column.map((place) => place.load))).filter((peak) => peak > 0).sort((left, right) => left - right);
+  const [width, height, top] = [1440, 720, peaks[Math.floor(0.75 * (peaks.length - 1))]];
   const canvas = h('canvas', { width, height, id: 'heat', role: 'img', 'aria-label': 'Load by key and time' });
   const [pen, across, down] = [canvas.getContext('2d'), width / columns, height / rows];
   grid.forEach((column, x) => column.forEach((place, y) => {
@@ -138,6 +140,6 @@ export function heatMap(cells) {
     readout.textContent = cell ? `${keysOf(cell)} at ${time(cell.at)}: ${number(cell.reads)} reads/s, ${number(cell.writes)} writes/s` : 'No load.';
   });
   const ramp = `linear-gradient(to right, ${[0, 0.06, 0.25, 0.56, 1].map((share) => `${heatColour(share)} ${100 * share}%`).join(', ')})`;
-  const scale = h('span', { class: 'row' }, '0', h('span', { class: 'scale', style: { background: ramp } }), `${number(top)} requests/s`);
+  const scale = h('span', { class: 'row' }, '0', h('span', { class: 'scale', style: { background: ramp } }), `${number(top)}+ requests/s`);
   return [canvas, h('div', { class: 'row faint', style: { justifyContent: 'space-between', margin: 0 } }, h('span', {}, time(first)), scale, h('span', {}, time(cells.at(-1).at))), readout];
 }

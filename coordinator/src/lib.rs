@@ -8,7 +8,7 @@
 //! - [`session`]: one client's state, together with the dispatcher.
 //! - [`dispatcher`]: the steps that every statement goes through, and the choice of the crate that runs it.
 //! - `statement_cache`: parsed and bound statements by text, shared by all sessions.
-//! - `salting`: sessions of the server's own that salt keys.
+//! - `own_session`: sessions of the server's own. In them `salting` salts keys, and `old_indexes` fills the GIN indexes of earlier releases.
 //! - `utility`: SET, SHOW, PREPARE, DISCARD, LISTEN and the other statements that are neither queries nor DML.
 //!
 //! Invariants:
@@ -21,6 +21,8 @@
 //!   therefore be restored by `Drop`, or before the next statement.
 
 pub mod dispatcher;
+mod old_indexes;
+mod own_session;
 mod salting;
 pub mod session;
 mod statement_cache;

@@ -11,18 +11,13 @@ use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
 use executor::hosts::SaltChange;
 use partition::hot_keys::Kind;
-use schema::settings::Settings;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use txn::coordinator::Coordinator;
 use txn::upkeep::load::Load;
 
 use crate::dispatcher::Dispatcher;
-use crate::session::Session;
+use crate::own_session::OwnSession;
 
-/// The user and the application of such a session.
-const USER: &str = "postgres";
-const APPLICATION: &str = "partita salting";
 /// Between two looks at the load.
 const LOOK_PAUSE: Duration = Duration::from_secs(3);
 /// A key is salted when it is written so often a second, and has this share of its table's requests.
@@ -35,24 +30,10 @@ const COLD_SHARE: f64 = 0.02;
 const COLD_TIME: Duration = Duration::from_secs(60);
 const COLD_FACTOR: u32 = 20;
 
-/// Ends a session, also when its task is dropped.
-struct Connected<'a>(&'a Coordinator, i32);
-
-impl Drop for Connected<'_> {
-    fn drop(&mut self) {
-        self.0.disconnect(self.1);
-    }
-}
-
-/// Carries a change out. `pg_stat_activity` shows the session, and `pg_terminate_backend` ends it.
+/// Carries a change out.
 pub(crate) async fn change(dispatcher: Arc<Dispatcher>, change: SaltChange) -> Result<(), Report> {
-    let coordinator = &dispatcher.coordinator;
-    let pid = coordinator.next_pid().await?;
-    let connected = coordinator.connect(pid, USER.to_owned(), change.database.clone(), APPLICATION.to_owned(), Default::default())?;
-    let (_connected, ended) = (Connected(coordinator, pid), connected.statement.lock().clone());
-    let mut session = Session::new(&dispatcher, connected, Settings::new(USER, &change.database));
-    let done = ended.run_until_cancelled(Box::pin(ddl::change_salt(&mut session, &change))).await;
-    done.unwrap_or_else(|| Err(Report::new(common::sqlstate::SqlState::QUERY_CANCELED, "canceling statement due to user request")))
+    let (own, mut session) = OwnSession::open(&dispatcher, &change.database, "partita salting").await?;
+    own.run(Box::pin(ddl::change_salt(&mut session, &change))).await
 }
 
 /// What `auto_salt` remembers between looks.

@@ -106,6 +106,7 @@ async fn accept_clients(dispatcher: Arc<Dispatcher>, listeners: Listeners, stop:
     common::tasks::spawn("oldest_snapshot", tell_oldest(Arc::clone(coordinator), stop.clone()));
     common::tasks::spawn("check_indexes", txn::upkeep::index_check::check_indexes(Arc::clone(coordinator), stop.clone()));
     common::tasks::spawn("auto_salt", crate::salting::watch(Arc::clone(&dispatcher), stop.clone()));
+    common::tasks::spawn("old_indexes", crate::old_indexes::fill(Arc::clone(&dispatcher), stop.clone()));
     common::tasks::spawn("timeline", txn::upkeep::timeline::keep(Arc::clone(coordinator), stop.clone()));
     let clients = TaskTracker::new();
     let unauthenticated = Arc::new(Unauthenticated::default());

@@ -48,4 +48,4 @@ mod windows;
 pub use effects::is_required_row;
 pub use library::system::catalog_information::{CURSOR_ROW_KEY, CURSOR_ROW_TABLE, cursor_row_key, cursor_row_table, required_row};
 pub use library::text::operators::{with_native_operators, with_own_operators};
-pub use lifted::{DescribedCall, described_call};
+pub use lifted::{DescribedCall, described_call, described_types};

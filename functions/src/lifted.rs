@@ -72,6 +72,11 @@ pub fn described_call(expr: &Expr) -> Option<DescribedCall<'_>> {
     Some(DescribedCall { name: &definition.name, args: &call.args, arg_types, result: *result, collation: *collation })
 }
 
+/// The types of the arguments and of the result of a built-in function in a plan.
+pub fn described_types(function: &ScalarUDF) -> Option<(&[SqlType], SqlType)> {
+    function.inner().downcast_ref().map(|LiftedFunction { arg_types, result, .. }| (arg_types.as_slice(), *result))
+}
+
 impl std::fmt::Debug for Definition {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.key)

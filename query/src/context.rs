@@ -38,8 +38,18 @@ pub struct StatementContext {
     pub lookup: Option<Arc<dyn CatalogLookup>>,
     /// Indexes that a row plan has tried: they match too much of their table, or are not fresh.
     pub avoided_indexes: Vec<Oid>,
+    pub joins: JoinSettings,
+}
+
+/// How the batch executor joins.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct JoinSettings {
     /// Joins sort their inputs, which can spill, and hold neither in memory.
-    pub merges_joins: bool,
+    pub merges: bool,
+    /// Whether they may run in another order than they were written.
+    pub reorders: bool,
+    /// From so many rows on, a table is worth statistics, and an input is worth an exchange between workers. With 0, workers of one process exchange too.
+    pub large_rows: u64,
 }
 
 impl StatementContext {

@@ -2,12 +2,16 @@
 //!
 //! - [`scatter`]: the operator. [`layout`]: how its streams follow a table's partitions, which decides whether two tables are co-located.
 //! - [`pushdown`]: the rules that move operators into fragments. `checkpoints`: the rule that makes a plan and its fragments interruptible.
+//! - `joins`: where a join runs. `exchange`: a fragment's input from other fragments. `shares`: how a worker divides a fragment's rows among such readers.
 //! - [`codec`]: serialises fragments. [`fragment`]: runs one on a worker.
 
 pub(crate) mod checkpoints;
 pub mod codec;
+pub(crate) mod exchange;
 pub mod fragment;
+mod joins;
 pub mod layout;
 pub mod pushdown;
 pub mod reference;
 pub mod scatter;
+mod shares;

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use datafusion::datasource::source::DataSourceExec;
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::buffer::BufferExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
@@ -19,6 +21,7 @@ use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlan, Partitioning, displayable};
 
 use crate::access::paths::{Route, RouteKind};
+use crate::distributed::exchange::ExchangeExec;
 use crate::distributed::scatter::ScatterExec;
 use crate::exec::apply::ApplyExec;
 use crate::exec::batch_limits::LimitedExec;
@@ -29,11 +32,13 @@ use crate::exec::scan::ScanExec;
 use crate::exec::yielding::{CheckpointExec, written_condition};
 use crate::optimizer::apply::ApplyKind;
 use crate::optimizer::equivalences::VaryingExec;
+use crate::statistics::Facts;
+use crate::statistics::estimates::Estimator;
 
 mod expressions;
 
 use expressions::{aggregate, logical, outputs, sort_keys, text, texts};
-pub use expressions::{literal, name};
+pub use expressions::{infix, is_transparent, literal, name, numeric_of_key};
 
 /// The line that EXPLAIN begins with: the widest of the plan's routes.
 pub fn route_line(plan: &Arc<dyn ExecutionPlan>) -> String {
@@ -68,28 +73,47 @@ fn collect(plan: &Arc<dyn ExecutionPlan>, routes: &mut Vec<Route>) {
     }
 }
 
+/// What stands behind each operator.
+enum Counts<'a> {
+    None,
+    Measured,
+    Estimated(Estimator<'a>),
+}
+
 /// All lines of a plan; `analyzed`: with what its operators measured.
 pub fn lines(plan: &Arc<dyn ExecutionPlan>, analyzed: bool) -> Vec<String> {
+    lines_with(plan, if analyzed { Counts::Measured } else { Counts::None })
+}
+
+/// The same with the rows that its operators are expected to give.
+pub(crate) fn estimated_lines(plan: &Arc<dyn ExecutionPlan>, facts: &Facts) -> Vec<String> {
+    lines_with(plan, Counts::Estimated(Estimator::new(facts)))
+}
+
+fn lines_with(plan: &Arc<dyn ExecutionPlan>, mut counts: Counts<'_>) -> Vec<String> {
     let mut lines = vec![route_line(plan)];
-    write(plan, 0, analyzed, &mut Vec::new(), &mut lines);
+    write(plan, 0, &mut counts, &mut Vec::new(), &mut lines);
     lines
 }
 
 /// Writes an operator and what is below it. `routes` are those of the scans to come, the next one last.
-fn write(plan: &Arc<dyn ExecutionPlan>, depth: usize, analyzed: bool, routes: &mut Vec<Arc<Route>>, lines: &mut Vec<String>) {
-    let is_hidden = plan.downcast_ref::<CooperativeExec>().is_some()
+fn write(plan: &Arc<dyn ExecutionPlan>, depth: usize, counts: &mut Counts<'_>, routes: &mut Vec<Arc<Route>>, lines: &mut Vec<String>) {
+    let only_picks = |projection: &ProjectionExec| projection.expr().iter().all(|output| output.expr.is::<Column>());
+    let is_hidden = depth > 0 && LimitedExec::operator_of(plan).downcast_ref().is_some_and(only_picks)
+        || plan.downcast_ref::<CooperativeExec>().is_some()
         || plan.is::<CheckpointExec>()
         || plan.downcast_ref::<BufferExec>().is_some()
         || plan.downcast_ref::<VaryingExec>().is_some();
     if let (true, [child]) = (is_hidden, plan.children().as_slice()) {
-        return write(child, depth, analyzed, routes, lines);
+        return write(child, depth, counts, routes, lines);
     }
     let shown = match plan.downcast_ref::<ScanExec>() {
         Some(scan) => scan_text(scan, routes.pop().as_deref()),
         None => operator(LimitedExec::operator_of(plan)),
     };
-    let metrics = match plan.metrics() {
-        Some(metrics) if analyzed => {
+    let metrics = match (plan.metrics(), &mut *counts) {
+        (_, Counts::Estimated(estimator)) => estimator.rows(plan).map(|rows| format!(" (rows={:.0})", rows.max(1.0))).unwrap_or_default(),
+        (Some(metrics), Counts::Measured) => {
             let rows = metrics.output_rows().map(|rows| format!(" rows={rows}")).unwrap_or_default();
             let time = metrics.elapsed_compute().map(|nanos| format!(" compute={:.3} ms", to_ms(nanos))).unwrap_or_default();
             if rows.is_empty() && time.is_empty() { rows } else { format!(" (actual{rows}{time})") }
@@ -100,10 +124,10 @@ fn write(plan: &Arc<dyn ExecutionPlan>, depth: usize, analyzed: bool, routes: &m
     lines.push(format!("{}{arrow}{shown}{metrics}", "  ".repeat(depth)));
     if let Some(scatter) = plan.downcast_ref::<ScatterExec>() {
         let mut routes: Vec<Arc<Route>> = scatter.routes().iter().rev().cloned().collect();
-        write(scatter.measured_fragment(), depth + 1, analyzed, &mut routes, lines);
+        write(scatter.measured_fragment(), depth + 1, counts, &mut routes, lines);
     }
-    for child in plan.children() {
-        write(child, depth + 1, analyzed, routes, lines);
+    for child in plan.children().into_iter().chain(plan.downcast_ref().and_then(ExchangeExec::source).map(ScatterExec::fragment)) {
+        write(child, depth + 1, counts, routes, lines);
     }
     if let Some(apply) = plan.downcast_ref::<ApplyExec>() {
         write_dependent(apply.dependent(), depth + 1, lines);
@@ -188,6 +212,12 @@ fn operator(plan: &Arc<dyn ExecutionPlan>) -> String {
 }
 
 fn rarer_operator(plan: &Arc<dyn ExecutionPlan>) -> String {
+    if let Some(exchange) = plan.downcast_ref::<ExchangeExec>() {
+        return if exchange.keys().is_empty() { "Broadcast".to_owned() } else { format!("Shuffle: by hash of {}", texts(exchange.keys())) };
+    }
+    if plan.is::<DataSourceExec>() {
+        return "Rows in memory".to_owned();
+    }
     if let Some(calls) = plan.downcast_ref::<CallsExec>() {
         return format!("Project, row by row: {}", outputs(calls.outputs()));
     }

@@ -13,7 +13,7 @@
 //! | [`row_expression`], [`stored_expression`] | expressions over one row, without a plan; those that the catalog stores for indexes |
 //! | [`context`], [`freshness`], [`read_log`] | a statement's context, how fresh its index reads must be, and what a serializable transaction has read |
 //! | [`inverted`] | the tokens of GIN indexes |
-//! | [`table_sizes`] | about how many rows tables have |
+//! | [`table_sizes`], [`statistics`] | about how many rows tables have; samples of them, and estimates for operators |
 //! | [`errors`] | DataFusion's errors as reports |
 
 pub mod access;
@@ -30,5 +30,6 @@ pub mod planner;
 pub mod read_log;
 pub mod row_expression;
 pub mod scan;
+pub mod statistics;
 pub mod stored_expression;
 pub mod table_sizes;

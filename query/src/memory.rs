@@ -25,6 +25,7 @@ use datafusion::prelude::SessionConfig;
 use crate::errors::{io_report, report};
 use pool::StatementPool;
 pub(crate) use pool::watching_growth;
+pub(crate) use spill::Spools;
 pub use spill::{Extent, SpillFile, Spool};
 
 /// The budget of a process that never calls [`configure`].

@@ -21,6 +21,7 @@ pub(crate) mod equivalences;
 pub(crate) mod filter_placement;
 pub(crate) mod functional_dependencies;
 pub(crate) mod join_keys;
+mod join_order;
 pub(crate) mod projection_placement;
 pub(crate) mod rules;
 pub mod short_circuit;

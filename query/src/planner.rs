@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use common::datum::Datum;
 use common::error::{Report, SqlError};
-use common::ids::RelationId;
+use common::ids::Oid;
 use common::interrupt;
 use common::types::SqlType;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -21,26 +21,25 @@ use functions::context::CatalogExtension;
 use functions::effects::plan_has_part;
 use functions::{large_values, resolve};
 use futures::StreamExt;
-use futures::future::join_all;
 use rpc::worker_api::BatchStream;
 
 use crate::access::table::PartitaTable;
 use crate::context::StatementContext;
+use crate::distributed::fragment::MERGED_BATCH_ROWS;
 use crate::errors::report;
 use crate::exec::apply::QueryPlanner;
 use crate::exec::batch_limits::LimitBatches;
 use crate::exec::gather::streams;
 use crate::exec::yielding::{self, Polled};
+use crate::explain;
 use crate::memory;
 use crate::optimizer::decorrelation;
 use crate::optimizer::rules;
 use crate::optimizer::simplify::check_constants;
-use crate::table_sizes::TableSizes;
+use crate::statistics::Statistics;
 
 /// Bytes that a merge of ordered streams may read ahead.
 const READ_AHEAD_BYTES: usize = 4 << 20;
-/// A merge join does not limit its batches in bytes.
-const MERGED_BATCH_ROWS: usize = 128;
 
 /// One shared, trimmed session state.
 #[derive(Debug)]
@@ -49,7 +48,7 @@ pub struct Planner {
     analyzer: Analyzer,
     /// The rules for a plan that is optimised but for its parameters.
     simplifier: Arc<Optimizer>,
-    pub sizes: Arc<TableSizes>,
+    pub statistics: Statistics,
 }
 
 impl Planner {
@@ -67,17 +66,17 @@ impl Planner {
         options.execution.skip_physical_aggregate_schema_check = true;
         // In place of a sort that is not needed, at most this much is read ahead.
         options.execution.sort_pushdown_buffer_capacity = READ_AHEAD_BYTES;
-        let (simplifier, sizes) = (Arc::new(rules::simplifier()), Arc::default());
+        let simplifier = Arc::new(rules::simplifier());
         let state = SessionStateBuilder::new()
             .with_config(config)
             .with_runtime_env(memory::runtime())
             .with_analyzer_rules(Vec::new())
             .with_optimizer_rules(yielding::checked_logical(rules::logical()?))
             .with_query_planner(Arc::new(QueryPlanner::new(Arc::clone(&simplifier))))
-            .with_physical_optimizer_rules(yielding::checked_physical(rules::physical(&sizes)?))
+            .with_physical_optimizer_rules(yielding::checked_physical(rules::physical()?))
             .with_physical_optimizer_rule(Arc::new(LimitBatches))
             .build();
-        Ok(Self { state, analyzer: rules::analyzer(), simplifier, sizes })
+        Ok(Self { state, analyzer: rules::analyzer(), simplifier, statistics: Statistics::default() })
     }
 
     fn state_for(&self, context: &Arc<StatementContext>) -> SessionState {
@@ -90,8 +89,7 @@ impl Planner {
 
     fn config_for(&self, context: &Arc<StatementContext>) -> SessionConfig {
         let mut config = self.state.config().clone().with_extension(Arc::clone(context));
-        if context.merges_joins {
-            config.options_mut().optimizer.prefer_hash_join = false;
+        if context.joins.merges {
             config = config.with_batch_size(MERGED_BATCH_ROWS);
         }
         let extensions = &mut config.options_mut().extensions;
@@ -138,10 +136,16 @@ impl Planner {
 
     /// The operators.
     pub async fn physical(&self, plan: &LogicalPlan, context: &Arc<StatementContext>) -> Result<Arc<dyn ExecutionPlan>, Report> {
-        let reader = context.reader();
-        join_all(joined_tables(plan, context).into_iter().map(|table| self.sizes.rows(&reader, table))).await;
-        let state = self.state_for(context);
+        let tables = if has_keyed_join(plan) { tables(plan) } else { BTreeSet::new() };
+        let (facts, mut state) = (self.statistics.facts(context, tables, false).await, self.state_for(context));
+        state.config_mut().options_mut().extensions.insert(facts);
         state.query_planner().create_physical_plan(plan, &state).await.map_err(|e| report(&e))
+    }
+
+    /// The operators as EXPLAIN shows them, with their estimated rows.
+    pub async fn explain(&self, plan: &LogicalPlan, context: &Arc<StatementContext>) -> Result<Vec<String>, Report> {
+        let facts = self.statistics.facts(context, tables(plan), true).await;
+        Ok(explain::estimated_lines(&self.physical(plan, context).await?, &facts))
     }
 
     /// Starts the operators; batches come as they are asked for.
@@ -164,20 +168,16 @@ pub fn has_keyed_join(plan: &LogicalPlan) -> bool {
     found
 }
 
-/// The tables of a plan that joins.
-fn joined_tables(plan: &LogicalPlan, context: &StatementContext) -> BTreeSet<RelationId> {
+fn tables(plan: &LogicalPlan) -> BTreeSet<Oid> {
     let mut tables = BTreeSet::new();
-    if has_keyed_join(plan) {
-        let _never_fails = plan.apply_with_subqueries(|node| {
-            if let LogicalPlan::TableScan(scan) = node
-                && let Ok(provider) = source_as_provider(&scan.source)
-                && let Some(table) = provider.downcast_ref::<PartitaTable>().and_then(|table| context.catalog.table(table.oid()))
-            {
-                tables.insert(table.storage);
-            }
-            Ok(TreeNodeRecursion::Continue)
-        });
-    }
+    let _never_fails = plan.apply_with_subqueries(|node| {
+        if let LogicalPlan::TableScan(scan) = node
+            && let Ok(provider) = source_as_provider(&scan.source)
+        {
+            tables.extend(provider.downcast_ref().map(PartitaTable::oid));
+        }
+        Ok(TreeNodeRecursion::Continue)
+    });
     tables
 }
 
@@ -251,6 +251,7 @@ mod tests {
         let expected = [
             "own_recursion",
             "keep_call_order",
+            "order_joins",
             "build_smaller_sides",
             "colocate",
             "OutputRequirements",

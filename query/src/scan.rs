@@ -12,7 +12,7 @@ use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::{LexOrdering, PhysicalSortExpr};
-use rpc::worker_api::{PartitionRef, ReadContext};
+use rpc::worker_api::{BatchStream, FragmentRequest, PartitionRef, ReadContext};
 use serde::{Deserialize, Serialize};
 
 /// One contiguous piece of a partition to read.
@@ -108,4 +108,7 @@ pub trait ScanSource: Send + Sync + std::fmt::Debug {
         schema: SchemaRef,
         task: &TaskContext,
     ) -> Result<SendableRecordBatchStream>;
+
+    /// The batches of a fragment that runs at a group.
+    fn fetch(&self, group: GroupId, request: FragmentRequest) -> BatchStream;
 }

@@ -37,6 +37,11 @@ impl TableSizes {
         self.0.lock().get(&storage)?.rows
     }
 
+    /// The next to ask for a key space waits for a new number.
+    pub fn forget(&self, storage: RelationId) {
+        self.0.lock().remove(&storage);
+    }
+
     /// The rows of a key space; `None` while they are being counted, or if a worker does not answer.
     pub async fn rows(self: &Arc<Self>, reader: &Reader<'_>, storage: RelationId) -> Option<u64> {
         let now = Instant::now();

@@ -27,6 +27,8 @@ pub enum UpkeepRequest {
     Export { version: CatalogVersion, partition: PartitionRef, wanted: Versions },
     /// Hands over how many rows scans have read since the last such call. Since protocol 5.
     TakeScanned,
+    /// About that share of a table's rows here, from all over it, in no more than so many bytes. Since protocol 5.
+    Sample { relation: RelationId, share: f64, bytes_max: u32 },
 }
 
 /// The answer to an [`UpkeepRequest`].
@@ -46,6 +48,7 @@ pub enum UpkeepReply {
     Exported(Exported),
     /// By key space, and by whether whole partitions were read.
     Scanned(Vec<((RelationId, bool), u64)>),
+    Sample(Vec<Bytes>),
 }
 
 /// The committed versions of some keys that a backup wants.

@@ -429,6 +429,26 @@ pub struct FragmentRequest {
     pub output: u32,
     /// The session settings that functions read (`sql`'s serialised form).
     pub settings: Bytes,
+    /// For a fragment that another fragment reads.
+    pub share: Option<Share>,
+}
+
+/// One reader's part of a fragment's rows. The fragment runs once for all readers that ask at about the same time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Share {
+    /// A random number that the readers have in common.
+    pub exchange: (u64, u64),
+    pub reader: u32,
+    pub readers: u32,
+    /// The columns whose hash chooses a row's reader. Without any, each reader gets all rows.
+    pub keys: Vec<usize>,
+    /// So many of the first columns are sent.
+    pub columns: usize,
+}
+
+impl Share {
+    /// The first version of the protocol that has it.
+    pub const FIRST_PROTOCOL: u32 = 5;
 }
 
 /// How far an asynchronous index is behind one partition of its table, at the partition's owner.

@@ -9,7 +9,7 @@
 
 use std::ops::Bound;
 use std::path::Path;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use common::ids::{LogPosition, RelationId, ShardId, Timestamp, TransactionId};
 use parking_lot::Mutex;
@@ -17,6 +17,7 @@ use redb::{Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTableM
 
 use crate::column_cache::{Blocks, ColumnCache, Survivors};
 use crate::error::StorageError;
+use crate::transactions::{Outcome, TransactionTable};
 use crate::version::{KeyBuffer, VersionKey};
 
 mod copy;
@@ -80,9 +81,9 @@ pub(crate) struct BaseView {
     pub(crate) versions: ReadOnlyTable<VersionKey, &'static [u8]>,
     /// No version is newer.
     pub(crate) newest: Timestamp,
-    /// There are tagged versions.
-    pub(crate) has_tags: bool,
     tagged: ReadOnlyTable<u64, u64>,
+    /// The last commit of a tagged version, once all have committed.
+    last_tagged_commit: OnceLock<Timestamp>,
     /// What scans have made columns of.
     pub(crate) blocks: Arc<Blocks>,
     _instance: Arc<Instance>,
@@ -177,9 +178,17 @@ impl Base {
             let transaction = self.instance.database.begin_read().map_err(StorageError::base(path))?;
             let versions = transaction.open_table(VERSIONS).map_err(StorageError::base(path))?;
             let tagged = transaction.open_table(TAGGED).map_err(StorageError::base(path))?;
-            let has_tags = !tagged.is_empty().map_err(StorageError::base(path))?;
+            let last_tagged_commit = OnceLock::new();
             let blocks = Arc::clone(&self.blocks.lock());
-            Ok(BaseView { path: Arc::clone(&self.path), versions, newest, has_tags, tagged, blocks, _instance: Arc::clone(&self.instance) })
+            Ok(BaseView {
+                path: Arc::clone(&self.path),
+                versions,
+                newest,
+                tagged,
+                last_tagged_commit,
+                blocks,
+                _instance: Arc::clone(&self.instance),
+            })
         })
     }
 
@@ -266,6 +275,20 @@ impl BaseView {
             }
         }
         Ok(false)
+    }
+
+    /// No version has committed later; [`Timestamp::MAX`] unless all tagged ones have.
+    pub(crate) fn last_commit(&self, transactions: &TransactionTable) -> Result<Timestamp, StorageError> {
+        if let Some(last) = self.last_tagged_commit.get() {
+            return Ok(self.newest.max(*last));
+        }
+        let mut last = Timestamp::MIN;
+        for tagged in self.tagged.range::<u64>(..).map_err(StorageError::base(&self.path))?.rev() {
+            let id = TransactionId(tagged.map_err(StorageError::base(&self.path))?.0.value());
+            let (Outcome::Committed(at), _) = transactions.outcome(id) else { return Ok(Timestamp::MAX) };
+            last = last.max(at);
+        }
+        Ok(self.newest.max(*self.last_tagged_commit.get_or_init(|| last)))
     }
 
     /// The size of the versions in a range of keys; counting stops at `limit`.

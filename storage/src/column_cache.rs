@@ -13,16 +13,17 @@
 //!
 //! # How much is kept
 //!
-//! All blocks of an engine share one limit ([`ColumnCache`]). When it is reached, blocks that were not used for long give up their columns; if
+//! All blocks of an engine share one limit ([`ColumnCache`]), and beyond it borrow [spare memory](common::spare_memory). When there is none, blocks that were not used for long give up their columns; if
 //! there are none, new columns are not kept, so that a scan of a table that is larger than the cache finds at least a part of it the next time.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use arrow::array::{Array, ArrayRef, BinaryArray};
 use common::datum::Datum;
 use common::ids::{RelationId, Timestamp};
+use common::spare_memory::{Borrower, Spare};
 use common::types::SqlType;
 use parking_lot::Mutex;
 
@@ -39,7 +40,9 @@ const BLOCK_OVERHEAD: usize = 256;
 #[derive(Debug)]
 pub(crate) struct ColumnCache {
     bytes_max: usize,
-    bytes: AtomicUsize,
+    bytes: Mutex<usize>,
+    /// Lends what exceeds the limit.
+    spare: &'static Spare,
     /// Rows of a block.
     block_rows: usize,
     /// How often room was asked for.
@@ -47,23 +50,49 @@ pub(crate) struct ColumnCache {
     blocks: Mutex<VecDeque<Weak<Block>>>,
 }
 
+impl Borrower for ColumnCache {
+    fn give_back(&self) {
+        let mut blocks = self.blocks.lock();
+        for _ in 0..blocks.len() {
+            if !self.spare.is_overdrawn() || self.bytes() <= self.bytes_max {
+                return;
+            }
+            blocks.rotate_left(1);
+            blocks.back().and_then(Weak::upgrade).inspect(|block| block.empty());
+        }
+    }
+}
+
 impl ColumnCache {
-    pub(crate) fn new(bytes_max: usize, block_rows: usize) -> Self {
-        Self { bytes_max, bytes: AtomicUsize::new(0), block_rows, clock: AtomicU64::new(0), blocks: Mutex::default() }
+    pub(crate) fn new(bytes_max: usize, block_rows: usize, spare: &'static Spare) -> Arc<Self> {
+        let cache =
+            Arc::new(Self { bytes_max, bytes: Mutex::new(0), spare, block_rows, clock: AtomicU64::new(0), blocks: Mutex::default() });
+        spare.register(Arc::downgrade(&cache) as _);
+        cache
     }
 
     /// The memory of all blocks.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes.load(Ordering::Relaxed)
+        *self.bytes.lock()
+    }
+
+    /// How much of the last `bytes` of so many is borrowed.
+    fn borrowed(&self, bytes: usize, of: usize) -> usize {
+        bytes.min(of.saturating_sub(self.bytes_max))
     }
 
     fn take(&self, bytes: usize) -> bool {
-        let sum = |used: usize| used.checked_add(bytes).filter(|sum| *sum <= self.bytes_max);
-        self.bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, sum).is_ok()
+        let mut used = self.bytes.lock();
+        let borrowed = self.borrowed(bytes, *used + bytes);
+        let has_room = borrowed == 0 || self.spare.borrow(borrowed);
+        *used += if has_room { bytes } else { 0 };
+        has_room
     }
 
     fn give(&self, bytes: usize) {
-        self.bytes.fetch_sub(bytes, Ordering::AcqRel);
+        let mut used = self.bytes.lock();
+        self.spare.repay(self.borrowed(bytes, *used));
+        *used -= bytes;
     }
 
     /// Takes room for that many bytes, from idle blocks if need be.
@@ -340,5 +369,27 @@ impl Survivors {
         for (block, survives) in &mut self.0 {
             *survives &= !block.overlaps(relation, lo, hi);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spare_memory_is_borrowed_and_given_back() {
+        static SPARE: Spare = Spare::new();
+        let contents = Arc::new(Contents::new(BinaryArray::from_iter_values([[0; 1_000]]), Timestamp::MIN));
+        let (size, cache) = (contents.bytes(), ColumnCache::new(2 * contents.bytes(), 1, &SPARE));
+        let blocks = Blocks::new(&cache);
+        SPARE.offer(3 * size);
+        (0..10).for_each(|key| blocks.insert(RelationId(1), &[key], Some(&[key + 1]), &contents));
+        assert_eq!(cache.bytes(), 5 * size);
+        SPARE.offer(size);
+        assert_eq!(cache.bytes(), 3 * size);
+        SPARE.offer(0);
+        assert_eq!(cache.bytes(), 2 * size);
+        drop(blocks);
+        assert!(cache.bytes() == 0 && !SPARE.is_overdrawn());
     }
 }

@@ -10,6 +10,9 @@ use common::ids::Timestamp;
 use common::row::RowError;
 use common::types::SqlType;
 
+/// A builder has room for so many rows at first.
+const FIRST_ROWS: usize = 1_024;
+
 /// A column of a scan's output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RowColumn {
@@ -72,7 +75,7 @@ impl RowColumns {
             RowColumn::Key | RowColumn::Version => 0,
         };
         let places = layout.columns.iter().map(&mut place_of).collect();
-        let stored = BatchBuilder::new(layout.types.clone(), layout.missing.clone(), &projection, Arc::new(Schema::new(fields)));
+        let stored = BatchBuilder::new((&layout.types, &layout.missing), &projection, Arc::new(Schema::new(fields)), FIRST_ROWS);
         let keys = layout.columns.contains(&RowColumn::Key).then(BinaryBuilder::new);
         let versions = layout.columns.contains(&RowColumn::Version).then(UInt64Builder::new);
         Self { columns: layout.columns.clone(), places, stored, keys, versions }

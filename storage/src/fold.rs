@@ -9,7 +9,7 @@
 //! that stand in the folded part of the log count.
 //!
 //! A key that keeps more than the snapshots will need for long (older versions, deletions, tags) is noted in the table `stale`, and visited again
-//! ([`sweep`]) once the oldest snapshot has passed it.
+//! ([`sweep`]) once the oldest snapshot has passed it. The new rows of a large transaction are the exception: see [`loads`].
 
 use std::collections::HashMap;
 use std::ops::Bound;
@@ -27,6 +27,7 @@ use crate::space::Space;
 use crate::transactions::{State, TransactionTable};
 use crate::version::{Content, VersionKey};
 
+mod loads;
 mod room;
 
 /// How many versions are stepped over before seeking costs less.
@@ -179,14 +180,16 @@ pub(crate) fn sweep(base: &Base, rules: &Rules<'_>, publish: Publish<'_>) -> Res
         }
         passed.close().map_err(StorageError::base(path))?;
     }
-    if keys.is_empty() {
+    let view = base.view()?;
+    let mut more = keys.len() == keys_max;
+    let loads = loads::settle(base, &view, &transaction, rules, &mut keys)?;
+    more |= loads == Some(true);
+    if keys.is_empty() && loads.is_none() {
         transaction.abort().map_err(StorageError::base(path))?;
         return Ok(false);
     }
-    let more = keys.len() == keys_max;
     keys.sort_unstable();
     keys.dedup();
-    let view = base.view()?;
     let mut blocks = base.take_blocks();
     let mut merge = Merge::new(base, &view, &transaction, rules, &mut blocks)?;
     for key in keys {
@@ -259,6 +262,7 @@ struct Merge<'a> {
     versions: Table<'a, VersionKey, &'static [u8]>,
     stale: Table<'a, &'static [u8], ()>,
     tags: TagChanges,
+    loads: loads::Counts,
     newest: Timestamp,
     run: Run,
     /// [`Stored::steps`] when the run began.
@@ -285,6 +289,7 @@ impl<'a> Merge<'a> {
             versions: transaction.open_table(VERSIONS).map_err(StorageError::base(path))?,
             stale: transaction.open_table(STALE).map_err(StorageError::base(path))?,
             tags: TagChanges::new(),
+            loads: loads::Counts::new(rules),
             newest: Timestamp::MIN,
             run: Run::default(),
             run_gap: 0,
@@ -323,14 +328,15 @@ impl<'a> Merge<'a> {
                 }
             };
             if let Some((at, tag)) = target {
-                kept.add(at, tag.is_some(), version.value.is_none());
+                kept.add(at, tag, version.value.is_none());
             }
             let overwritten = shadowed && before.is_some_and(|(_, target)| target == Some(version.written));
             self.store(relation, key, version, target, overwritten)?;
             before = Some((version.written, target.map(|(at, _)| at).or(before.filter(|_| shadowed).and_then(|(_, target)| target))));
         }
-        if let Some(newest) = kept.stale_from() {
-            self.note_stale(relation, key, newest, kept.tagged)?;
+        let is_loaded = kept.new_row_of().is_some_and(|transaction| self.loads.add(transaction, relation));
+        if let Some(newest) = kept.stale_from().filter(|_| !is_loaded) {
+            self.note_stale(relation, key, newest, kept.tag.is_some())?;
         }
         fresh.clear();
         Ok(())
@@ -402,6 +408,7 @@ impl<'a> Merge<'a> {
     fn finish(mut self, transaction: &WriteTransaction) -> Result<(), StorageError> {
         let path = &*self.base.path;
         self.run.write(&mut self.versions).map_err(StorageError::base(path))?;
+        self.loads.note(&mut self.stale).map_err(StorageError::base(path))?;
         drop(self.versions);
         drop(self.stale);
         store_tags(self.base, transaction, &self.tags)?;
@@ -423,19 +430,24 @@ struct Kept {
     versions: usize,
     /// The newest one, and whether it is a deletion.
     newest: Option<(Timestamp, bool)>,
-    tagged: bool,
+    tag: Option<TransactionId>,
 }
 
 impl Kept {
-    fn add(&mut self, at: Timestamp, tagged: bool, deleted: bool) {
+    fn add(&mut self, at: Timestamp, tag: Option<TransactionId>, deleted: bool) {
         self.versions += 1;
         self.newest.get_or_insert((at, deleted));
-        self.tagged |= tagged;
+        self.tag = self.tag.or(tag);
+    }
+
+    /// The undecided transaction that has written the key's only version, if that is a row.
+    fn new_row_of(&self) -> Option<TransactionId> {
+        self.tag.filter(|_| self.versions == 1 && matches!(self.newest, Some((_, false))))
     }
 
     /// If the key will need less in time: its newest timestamp.
     fn stale_from(&self) -> Option<Timestamp> {
-        self.newest.filter(|(_, deleted)| self.versions > 1 || *deleted || self.tagged).map(|(at, _)| at)
+        self.newest.filter(|(_, deleted)| self.versions > 1 || *deleted || self.tag.is_some()).map(|(at, _)| at)
     }
 }
 

@@ -183,7 +183,12 @@ impl Client {
         let mut client = Self { stream, received, notices: Vec::new(), notifications: Vec::new(), status: b'I', key: (0, 0) };
         let mut message = BytesMut::new();
         let parameters = [("user", USER), ("database", &address.database), ("application_name", "tests"), ("client_encoding", "UTF8")];
-        frontend::startup_message(parameters.into_iter().chain(address.executor.map(|name| ("partita.executor", name))), &mut message)?;
+        // The tables of tests are small. With the batch executor their joins are ordered and exchanged all the same.
+        let joins = address.executor.filter(|name| *name == "batch").map(|_| ("partita.large_join_rows", "0"));
+        frontend::startup_message(
+            parameters.into_iter().chain(address.executor.map(|name| ("partita.executor", name))).chain(joins),
+            &mut message,
+        )?;
         client.stream.write_all(&message)?;
         client.answers()?;
         Ok(client)

@@ -11,7 +11,7 @@
 use std::ops::Range;
 
 /// Storage parameters that PostgreSQL does not know.
-const OPTIONS: [&str; 5] = ["partitions", "policy", "colocate_with", "scope", "maintenance"];
+const OPTIONS: [&str; 6] = ["partitions", "policy", "colocate_with", "reference", "scope", "maintenance"];
 
 /// Marks a statement that is PostgreSQL's as it stands.
 const DECLARATIVE: &str = "/* declarative */";

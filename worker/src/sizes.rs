@@ -5,6 +5,7 @@
 //! committed while it runs may be counted once, twice or not at all.
 
 pub(crate) mod count;
+pub(crate) mod sample;
 
 use std::collections::HashMap;
 use std::time::Duration;

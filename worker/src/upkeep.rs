@@ -19,6 +19,7 @@ use crate::core::Core;
 use crate::error::{Result, WorkerError};
 use crate::index::build::OLD_WRITERS_LIMIT;
 use crate::read::read;
+use crate::sizes::sample::sample;
 
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::upkeep`].
@@ -34,6 +35,9 @@ impl Core {
             UpkeepRequest::Verify(request) => self.verify(request).await,
             UpkeepRequest::Export { version, partition, wanted } => {
                 self.export(version, partition, wanted).await.map(UpkeepReply::Exported)
+            }
+            UpkeepRequest::Sample { relation, share, bytes_max } => {
+                sample(self, relation, share, bytes_max as usize).await.map(UpkeepReply::Sample)
             }
             UpkeepRequest::TakeScanned => {
                 Ok(UpkeepReply::Scanned(std::mem::take(&mut *self.activity.scanned.lock()).into_iter().collect()))

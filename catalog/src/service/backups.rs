@@ -8,7 +8,6 @@ use common::ids::{CatalogVersion, RelationId, Timestamp};
 
 use super::CatalogService;
 use crate::backup::{self, Call, FIRST_PROTOCOL, Image, Reply, Revision};
-use crate::delta::Entry;
 use crate::error::CatalogError;
 use crate::objects::PartitionMap;
 use crate::objects::backups::{Hold, Restore};
@@ -16,6 +15,7 @@ use crate::objects::roles::{BOOTSTRAP, Role};
 use crate::placement::place_restored;
 use crate::state::CatalogState;
 use crate::state::changes::{Change, RoleChange};
+use crate::state::delta::Entry;
 use crate::store::revision_entry;
 
 /// With more history the oldest hold ends.

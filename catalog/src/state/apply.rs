@@ -100,7 +100,7 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         }
         Change::PutHold(hold) => backups::put_hold(next, hold),
         Change::DropHold(name) => drop(next.holds.remove(name)),
-        Change::BeginRestore(entries) => crate::delta::apply_entries(next, entries)?,
+        Change::BeginRestore(entries) => super::delta::apply_entries(next, entries)?,
         Change::PutRestore(restore) => drop(next.restores.insert(restore.name.clone(), restore.clone())),
         Change::DropRestore(name) => drop(next.restores.remove(name)),
         Change::PutWorker(worker) => cluster::put_worker(next, worker),

@@ -6,7 +6,6 @@ use common::ids::{GroupId, Oid, RelationId, TransactionId, WorkerId};
 use common::user_types::UserType;
 use serde::{Deserialize, Serialize};
 
-use crate::delta::Entry;
 use crate::error::CatalogError;
 use crate::objects::backups::{Hold, Restore};
 use crate::objects::databases::Database;
@@ -16,6 +15,7 @@ use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, 
 use crate::objects::routines::Routine;
 use crate::objects::statistics::Statistics;
 use crate::objects::{ClusterSettings, Comment, Coordinator, Group, Index, PartitionMap, Schema, Sequence, Table, View, Worker};
+use crate::state::delta::Entry;
 use crate::state::pending::Step;
 use crate::state::rebalancing::PlanChange;
 

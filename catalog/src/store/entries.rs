@@ -14,7 +14,7 @@ use rpc::identity::{ClusterId, RunId};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use crate::delta::Entry;
+use crate::state::delta::Entry;
 use crate::store::file::Lease;
 use crate::store::{Fault, format_1, pack, unpack};
 

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use common::ids::{CatalogVersion, Oid, Timestamp};
 use redb::{ReadTransaction, ReadableTable, TableDefinition, TableError, WriteTransaction};
 
-use crate::delta::{Delta, Entry};
 use crate::sequences::Stand;
+use crate::state::delta::{Delta, Entry};
 use crate::store::{Fault, unpack};
 
 const OBJECTS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("objects");

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use common::ids::{CatalogVersion, FIRST_USER_OID, Oid, WorkerId};
 use rpc::identity::{ClusterId, RunId};
 
-use crate::delta::{Delta, Entry};
 use crate::error::CatalogError;
 use crate::state::CatalogState;
+use crate::state::delta::{Delta, Entry};
 use crate::store::entries::{self, Found, Header};
 use crate::store::marks::Marks;
 use crate::store::{ENTRIES_FILE, FORMAT, Fault, Head, MARKS_FILE, Stored, unpack};

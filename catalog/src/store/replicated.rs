@@ -19,10 +19,10 @@ use rpc::identity::{ClusterId, RunId};
 
 use super::load::{decode, load};
 use super::{Backend, Counter, Fault, Head, Store, Stored, entry, file, unpack};
-use crate::delta::Entry;
 use crate::error::CatalogError;
 use crate::oracle;
 use crate::state::CatalogState;
+use crate::state::delta::Entry;
 
 const KIND: &str = "replicated";
 const COUNTERS: [Counter; 3] = [Counter::Oracle, Counter::Ids, Counter::Sessions];

@@ -59,6 +59,7 @@ mod view;
 pub use database::databases::execute as execute_database;
 pub use database::extension::{create as create_extension, drop as drop_extension};
 pub use dispatch::{execute, execute_object};
+pub use index::reindex::{fill_index, unfilled_indexes};
 pub use maintenance::execute as execute_maintenance;
 pub use routine::routines::execute as execute_routine;
 pub use table::salting::change_salt;

@@ -1,7 +1,7 @@
 //! VACUUM, ANALYZE, CLUSTER and CHECKPOINT.
 //!
-//! Workers remove old row versions by themselves, plans use no statistics, and rows are always in the order of their key. So VACUUM, ANALYZE and CLUSTER only
-//! check what they name. VACUUM FULL compacts the workers' files, which all tables share.
+//! Workers remove old row versions by themselves, and rows are always in the order of their key. So VACUUM and CLUSTER check what they name; VACUUM and ANALYZE
+//! also make this coordinator take new samples of it. VACUUM FULL compacts the workers' files, which all tables share.
 
 use catalog::objects::Table;
 use catalog::objects::privileges::Members;
@@ -57,13 +57,18 @@ fn check_tables(session: &mut SessionState, tables: &[TableColumns], verb: &str)
     let state = &around.state;
     let owns = |object: Oid| state.has_rights_of(role, state.owner(object));
     let may = |table: Oid| owns(state.own_database()) || owns(table);
+    let statistics = &session.coordinator.planner.statistics;
     if tables.is_empty() {
+        state.tables().filter(|table| may(table.oid)).for_each(|table| statistics.forget(table.storage));
         return Ok(owns(state.own_database()) || state.tables().any(|table| owns(table.oid)));
     }
     let mut is_any_left = false;
     for TableColumns { table: name, columns } in tables {
         let reason = match find_relation(&around, name)? {
-            Relation::Table(table) if may(table.oid) => check_columns(&table, columns).map(|()| None)?,
+            Relation::Table(table) if may(table.oid) => {
+                statistics.forget(table.storage);
+                check_columns(&table, columns).map(|()| None)?
+            }
             Relation::Catalog(oid) if may(oid) => None,
             Relation::Table(_) => Some(format!("only table or database owner can {verb} it")),
             Relation::Catalog(_) => Some(format!("only superuser or database owner can {verb} it")),

@@ -217,10 +217,14 @@ async fn plan_lines(
                 if !types.is_empty() && parameters.len() == types.len() {
                     optimised = planner.bind_parameters(optimised, types, parameters, &context)?;
                 }
-                let physical = planner.physical(&optimised, &context).await?;
-                start = clock.monotonic();
-                let rows = if analyze { count(planner.execute(Arc::clone(&physical), &context)?).await? } else { 0 };
-                (lines(&physical, analyze), rows)
+                if analyze {
+                    let physical = planner.physical(&optimised, &context).await?;
+                    start = clock.monotonic();
+                    let rows = count(planner.execute(Arc::clone(&physical), &context)?).await?;
+                    (lines(&physical, true), rows)
+                } else {
+                    (planner.explain(&optimised, &context).await?, 0)
+                }
             }
         };
     if let Some(verb) = verb(statement) {

@@ -10,8 +10,8 @@ use rpc::statistics::StatementKey;
 use rpc::worker_api::PartitionRef;
 use schema::target_table::TargetTable;
 use telemetry::tally::{self, Use};
+use txn::upkeep::counters::Call;
 use txn::upkeep::frequent::Calls;
-use txn::upkeep::statistics::Call;
 
 use crate::prepared::Prepared;
 use crate::session::SessionState;

@@ -1,6 +1,6 @@
 //! A system relation in a plan: its rows are computed when the scan is planned, from the statement's own catalog state.
 
-mod kept;
+pub(super) mod kept;
 
 use std::sync::Arc;
 

@@ -153,6 +153,21 @@ async fn rows(system: &SystemContext, schema: &str, name: &str) -> Vec<Row> {
     }
 }
 
+#[test]
+fn a_later_transaction_gets_the_rows_that_were_kept() {
+    let (state, mut settings, mut computed) = (state(), SessionSettings::default(), 0);
+    for micros in [1, 2] {
+        settings.format.transaction_micros = micros;
+        let system = SystemContext::alone(Arc::clone(&state), settings.clone(), Settings::new("postgres", "postgres"), &PgCatalog);
+        let compute = || {
+            computed += 1;
+            Ok(arrow::array::RecordBatch::new_empty(Arc::new(Schema::empty())))
+        };
+        provider::kept::rows(TABLE, &Reading { catalog: &system.catalog, system: &system }, compute).unwrap();
+    }
+    assert_eq!(computed, 1);
+}
+
 #[tokio::test]
 async fn every_row_has_the_form_of_its_relation() {
     let system = system();

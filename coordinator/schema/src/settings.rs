@@ -23,7 +23,7 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 
 use binder::accesses::Accesses;
-pub use common::version::SERVER_VERSION;
+pub use common::SERVER_VERSION;
 use functions::context::SessionSettings;
 use query::freshness::IndexFreshness;
 use types::format_settings::FormatSettings;

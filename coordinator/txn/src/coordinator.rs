@@ -37,9 +37,8 @@ use crate::sequences::Sequences;
 use crate::snapshots::{Snapshot, Snapshots};
 use crate::stale_reads::StaleReads;
 use crate::transaction_ids::TransactionIds;
+use crate::upkeep::counters::Counters;
 use crate::upkeep::frequent::FrequentStatements;
-use crate::upkeep::statistics::Counters;
-use crate::upkeep::timeline::Timeline;
 
 /// How a coordinator runs.
 #[derive(Clone, Debug)]
@@ -152,7 +151,6 @@ pub struct Coordinator {
     pub row_cache: RowCache,
     pub frequent: FrequentStatements,
     pub counters: Counters,
-    pub(crate) timeline: Timeline,
     /// The cluster's `log_min_duration_statement` in milliseconds, as of that state. Every statement asks.
     log_min_duration: AtomicU64,
     /// The numbers of the temporary schemas that tasks keep.
@@ -207,7 +205,6 @@ impl Coordinator {
             row_cache: RowCache::default(),
             frequent: FrequentStatements::default(),
             counters: Counters::default(),
-            timeline: Timeline::default(),
             log_min_duration: AtomicU64::new(log_min_duration(&public)),
             schema_leases: Mutex::default(),
             transaction_ids: TransactionIds::default(),

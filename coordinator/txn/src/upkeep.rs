@@ -3,15 +3,16 @@
 //! - [`load`]: the load of partitions, and hot keys.
 //! - [`index_check`]: compares indexes with their tables, on demand and in the background.
 //! - [`frequent`]: the statements that run often.
-//! - [`statistics`]: calls of statements and uses of tables. [`timeline`]: throughput and load over the last minutes.
+//! - [`counters`]: calls of statements and uses of tables. `statistics`: their sum over the cluster. [`timeline`]: throughput and load over the last minutes.
 //! - `backup`: reads and writes for `partita backup` and `partita restore`.
 //! - [`transient`]: schemas that last as long as a task.
 
 mod backup;
+pub mod counters;
 pub mod frequent;
 pub mod index_check;
 pub mod load;
-pub mod statistics;
+mod statistics;
 pub mod timeline;
 pub mod transient;
 

@@ -7,7 +7,7 @@ use common::types::SqlType;
 use datafusion::logical_expr::{AggregateUDF, Expr, ScalarUDF, WindowUDF};
 
 use crate::collation::Derivation;
-use crate::definition::{ArgType, Definition};
+use crate::definition::{ArgType, Body, Definition};
 use crate::lifted::LiftedFunction;
 use crate::udf_names::{COLLATE, SPREAD, of_hex, read_type, read_types};
 
@@ -77,6 +77,14 @@ pub fn scalar_udf(unique_name: &str) -> Option<Arc<ScalarUDF>> {
         None => lifted(unique_name)?,
     };
     Some(Arc::new(function.into_udf()))
+}
+
+/// The name and the result's type of a function that [`crate::context::CatalogLookup::ask`] answers.
+pub fn asking_function(function: &ScalarUDF) -> Option<(&'static str, SqlType)> {
+    match function.as_async().and_then(|_| REGISTRY.by_key.get(function.name()))? {
+        Definition { name, body: Body::Ask, result: ArgType::Exact(result), .. } => Some((name, *result)),
+        _ => None,
+    }
 }
 
 fn lifted(unique_name: &str) -> Option<LiftedFunction> {

@@ -1,5 +1,10 @@
-//! Plans to bytes and back: `datafusion-proto`, with our leaf and our functions.
+//! Plans to bytes and back: `datafusion-proto`, with our leaves and our functions.
 
+use crate::distributed::exchange::{ExchangeExec, Sent};
+use crate::exec::coordinator_only::is_bound_to_coordinator;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::aggregates::AggregateExec;
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
@@ -31,6 +36,9 @@ pub fn decode(bytes: &[u8], context: &TaskContext) -> Result<Arc<dyn ExecutionPl
     with_checkpoints(physical_plan_from_bytes_with_extension_codec(bytes, context, &PlanCodec)?, Ok)
 }
 
+/// The first byte of an encoded exchange. No scan begins with it, since MessagePack does not use it.
+const EXCHANGE: u8 = 0xc1;
+
 #[derive(Serialize, Deserialize)]
 struct EncodedScan {
     spec: ScanSpec,
@@ -46,15 +54,24 @@ impl PhysicalExtensionCodec for PlanCodec {
         &self,
         buf: &[u8],
         _inputs: &[Arc<dyn ExecutionPlan>],
-        _ctx: &TaskContext,
+        context: &TaskContext,
         _converter: &dyn PhysicalProtoConverterExtension,
     ) -> Result<Arc<dyn ExecutionPlan>> {
+        if let [EXCHANGE, sent @ ..] = buf {
+            let sent: Sent = rmp_serde::from_slice(sent).map_err(|e| DataFusionError::External(Box::new(e)))?;
+            let schema = decode(&sent.plan, context)?.schema();
+            return Ok(Arc::new(ExchangeExec::received(sent, &schema)?));
+        }
         let scan: EncodedScan = rmp_serde::from_slice(buf).map_err(|e| DataFusionError::External(Box::new(e)))?;
         let schema = scan.spec.schema(&scan.names).ok_or_else(|| DataFusionError::Internal("a scan has columns without a type".into()))?;
         Ok(Arc::new(ScanExec::new(Arc::new(scan.spec), schema)))
     }
 
     fn try_encode(&self, node: Arc<dyn ExecutionPlan>, buf: &mut Vec<u8>, _converter: &dyn PhysicalProtoConverterExtension) -> Result<()> {
+        if let Some(exchange) = node.downcast_ref::<ExchangeExec>() {
+            buf.push(EXCHANGE);
+            return rmp_serde::encode::write_named(buf, &exchange.sent).map_err(|e| DataFusionError::External(Box::new(e)));
+        }
         let scan = node
             .downcast_ref::<ScanExec>()
             .ok_or_else(|| DataFusionError::NotImplemented(format!("sending the operator {}", node.name())))?;
@@ -111,7 +128,7 @@ fn built_in<F: Named>(functions: &[Arc<F>], name: &str) -> Option<Arc<F>> {
 }
 
 /// Whether a worker finds that aggregate.
-pub(crate) fn knows_aggregate(name: &str) -> bool {
+fn knows_aggregate(name: &str) -> bool {
     registry::aggregate_udf(name).is_some() || native_aggregate(name).is_some()
 }
 
@@ -131,4 +148,19 @@ fn native_aggregate(name: &str) -> Option<Arc<AggregateUDF>> {
 
 fn unknown(name: &str) -> DataFusionError {
     DataFusionError::Internal(format!("the fragment names an unknown function {name}"))
+}
+
+/// Whether an expression of the operator can be computed by the coordinator only.
+pub(super) fn needs_coordinator(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
+    let mut found = match plan.downcast_ref::<AggregateExec>() {
+        Some(aggregate) => !aggregate.aggr_expr().iter().all(|call| knows_aggregate(call.fun().name())),
+        None => false,
+    };
+    plan.apply_expressions(&mut |expr| {
+        expr.apply(|part: &Arc<dyn PhysicalExpr>| {
+            found |= is_bound_to_coordinator(part);
+            Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+        })
+    })?;
+    Ok(found)
 }

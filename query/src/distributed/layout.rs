@@ -1,9 +1,16 @@
 //! How the streams of a scatter follow the partitions of a table.
 //!
 //! A table's partitions are dealt to streams in one way, whatever a statement reads of them: a partition's place on its group decides its stream.
-//! Two hash tables with the same partition-key types, the same ranges and the same groups ([`Layout::lines_up`]) so keep equal partition-column
+//! Two hash tables with the same partition-key types, the same ranges and the same groups (`Layout::is_joined_with`) so keep equal partition-column
 //! values in the same stream, and joins and groups by these columns need nothing from another stream.
 
+use crate::distributed::exchange::ExchangeExec;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::limit::LocalLimitExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -11,6 +18,7 @@ use bytes::Bytes;
 use catalog::objects::{PartitionMap, PartitionMethod, Table};
 use common::ids::GroupId;
 use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::joins::utils::JoinOnRef;
 use partition::key::KeyColumn;
 
 use crate::access::paths::GroupPieces;
@@ -58,9 +66,27 @@ impl Layout {
         Some(Self { cut: Arc::new(Cut { key, buckets: partitioning.key.hash_buckets, partitions }), columns })
     }
 
-    /// Whether equal values of both sides' partition columns are in the same stream.
-    pub fn lines_up(&self, other: &Self) -> bool {
-        self.cut == other.cut
+    /// Whether these keys pair the partition columns of two sides whose equal values are in the same stream.
+    pub(crate) fn is_joined_with(&self, other: &Self, on: JoinOnRef<'_>) -> bool {
+        let is = |key: &Arc<dyn PhysicalExpr>, place: usize| key.downcast_ref().map(Column::index) == Some(place);
+        let is_key = |(own, theirs): (&usize, &usize)| on.iter().any(|(left, right)| is(left, *own) && is(right, *theirs));
+        self.columns.iter().zip(&other.columns).all(is_key) && self.cut == other.cut
+    }
+
+    /// Where the partition columns are behind an operator.
+    pub(crate) fn above(&self, plan: &Arc<dyn ExecutionPlan>) -> Option<Self> {
+        if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
+            let exprs = projection.expr();
+            return self.moved(|place| exprs.iter().position(|p| p.expr.downcast_ref::<Column>().is_some_and(|c| c.index() == place)));
+        }
+        if let Some(filter) = plan.downcast_ref::<FilterExec>() {
+            return match filter.projection() {
+                Some(projection) => self.moved(|place| projection.iter().position(|p| *p == place)),
+                None => Some(self.clone()),
+            };
+        }
+        let keeps_columns = plan.downcast_ref::<SortExec>().is_some() || plan.downcast_ref::<LocalLimitExec>().is_some();
+        keeps_columns.then(|| self.clone())
     }
 
     /// The same with the partition columns elsewhere in the output; `None` when one is not there any more.
@@ -98,7 +124,7 @@ pub fn streams(groups: &[GroupPieces], map: &PartitionMap) -> (Vec<Slot>, Vec<Ta
     (slots, targets, streams)
 }
 
-/// The fragment with its scans' streams in the order of `wanted`; a slot that it does not have reads nothing.
+/// The fragment with its scans' streams in the order of `wanted`; a slot that it does not have reads nothing. It has no exchange by hash.
 pub fn in_slots(fragment: &Arc<dyn ExecutionPlan>, have: &[Slot], wanted: &[Slot]) -> datafusion::error::Result<Arc<dyn ExecutionPlan>> {
     use datafusion::common::tree_node::{Transformed, TreeNode};
     if have == wanted {
@@ -106,7 +132,10 @@ pub fn in_slots(fragment: &Arc<dyn ExecutionPlan>, have: &[Slot], wanted: &[Slot
     }
     let places: Vec<Option<usize>> = wanted.iter().map(|slot| have.iter().position(|h| h == slot)).collect();
     let moved = Arc::clone(fragment).transform_up(|node| match node.downcast_ref::<crate::exec::scan::ScanExec>() {
-        None => Ok(Transformed::no(node)),
+        None => Ok(match node.downcast_ref::<ExchangeExec>() {
+            Some(copies) => Transformed::yes(Arc::new(copies.with_readers(wanted.len())) as _),
+            None => Transformed::no(node),
+        }),
         Some(scan) => {
             // Each stream has all of a copy.
             let absent = matches!(scan.spec().access, AccessPath::Copy { .. }).then_some(0);

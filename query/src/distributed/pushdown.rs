@@ -2,34 +2,30 @@
 //!
 //! An operator goes in when its output partition i depends on its input partition i alone, and when its expressions mean the same on a worker: filters,
 //! projections, partial aggregates, sorts and limits of each partition ([`PushIntoScatter`], once DataFusion has placed its exchanges). Joins and
-//! groups by the partition columns go in as a whole ([`Colocate`], before it does).
+//! the groups by partition columns go in as a whole ([`Colocate`], before it does).
 
 use std::sync::Arc;
 
-use datafusion::common::JoinType;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
-use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::filter::FilterExec;
-use datafusion::physical_plan::joins::{HashJoinExec, PartitionMode};
+use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 
-use crate::access::paths::Route;
-use crate::distributed::layout::Layout;
-use crate::distributed::scatter::{Beside, ScatterExec, limited};
-use crate::distributed::{codec, reference};
-use crate::exec::coordinator_only::is_bound_to_coordinator;
-use crate::exec::scan::ScanExec;
-use crate::optimizer::equivalences::{VaryingExec, tells_too_much};
-use crate::scan::ScanSpec;
+use crate::distributed::codec::needs_coordinator;
+use crate::distributed::joins;
+use crate::distributed::scatter::{ScatterExec, limited};
+use crate::optimizer::equivalences::VaryingExec;
+use crate::statistics::Facts;
+use crate::statistics::estimates::Estimator;
 
 /// Pushes what stands right above scatters.
 #[derive(Debug)]
@@ -49,18 +45,19 @@ impl PhysicalOptimizerRule for PushIntoScatter {
     }
 }
 
-/// Makes one scatter of joins between tables that are cut alike, and of groups, by the partition columns.
+/// Makes one scatter of the joins that can run at the workers, and of groups by the partition columns.
 #[derive(Debug)]
 pub struct Colocate;
 
 impl PhysicalOptimizerRule for Colocate {
-    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+        let mut estimator = Estimator::new(Facts::of(config)?);
         let moved = plan.transform_up(|node| {
             if let Some(join) = node.downcast_ref::<HashJoinExec>() {
-                return Ok(changed(joined(join)?, &node));
+                return Ok(changed(joins::placed(join, &mut estimator)?, &node));
             }
             if let Some(aggregate) = node.downcast_ref::<AggregateExec>() {
-                return Ok(changed(grouped(aggregate)?, &node));
+                return Ok(changed(grouped(aggregate)?.map(|scatter| Arc::new(scatter) as _), &node));
             }
             let is_plain = node.downcast_ref::<FilterExec>().is_some() || node.downcast_ref::<ProjectionExec>().is_some();
             if is_plain { push(node) } else { Ok(Transformed::no(node)) }
@@ -77,89 +74,8 @@ impl PhysicalOptimizerRule for Colocate {
     }
 }
 
-fn changed(new: Option<ScatterExec>, old: &Arc<dyn ExecutionPlan>) -> Transformed<Arc<dyn ExecutionPlan>> {
-    match new {
-        Some(scatter) => Transformed::yes(Arc::new(scatter)),
-        None => Transformed::no(Arc::clone(old)),
-    }
-}
-
-/// A join of two scatters as one, if their streams line up or one reads a reference table.
-fn joined(join: &HashJoinExec) -> Result<Option<ScatterExec>> {
-    let (Some(left), Some(right)) = (join.left().downcast_ref::<ScatterExec>(), join.right().downcast_ref::<ScatterExec>()) else {
-        return Ok(None);
-    };
-    let node: Arc<dyn ExecutionPlan> = Arc::new(join.builder().build()?);
-    // What a NULL in one stream says of all rows is not known in another.
-    if join.null_aware || tells_too_much(&node) || needs_coordinator(&node)? {
-        return Ok(None);
-    }
-    let (beside, layout) = match colocated(join, left, right)? {
-        Some(beside) => (beside, joined_layout(join, left.layout(), right.layout())),
-        None if let Some(beside) = with_copy(join, right, left, true)? => (beside, joined_layout(join, None, right.layout())),
-        None if let Some(beside) = with_copy(join, left, right, false)? => (beside, joined_layout(join, left.layout(), None)),
-        None => return Ok(None),
-    };
-    let inside = HashJoinExec::try_new(
-        without_order(beside.left)?,
-        beside.right,
-        join.on().to_vec(),
-        join.filter().cloned(),
-        join.join_type(),
-        join.projection.as_ref().map(|p| p.to_vec()),
-        PartitionMode::Partitioned,
-        join.null_equality(),
-        false,
-    )?;
-    Ok(Some(ScatterExec::new(Arc::new(inside), beside.places, layout, beside.routes)))
-}
-
-/// Both sides of a join by the partition columns of tables that are cut alike.
-fn colocated(join: &HashJoinExec, left: &ScatterExec, right: &ScatterExec) -> Result<Option<Beside>> {
-    let (Some(l), Some(r)) = (left.layout(), right.layout()) else { return Ok(None) };
-    let column = |expr: &Arc<dyn PhysicalExpr>| expr.downcast_ref::<Column>().map(Column::index);
-    let on: Vec<_> = join.on().iter().map(|(l, r)| (column(l), column(r))).collect();
-    let is_joined = |(l, r): (&usize, &usize)| on.contains(&(Some(*l), Some(*r)));
-    (l.lines_up(r) && l.columns.iter().zip(&r.columns).all(is_joined)).then(|| left.beside(right)).transpose()
-}
-
-/// Both sides of a join in the streams of `large`, if the other side is a reference table.
-fn with_copy(join: &HashJoinExec, large: &ScatterExec, small: &ScatterExec, is_left: bool) -> Result<Option<Beside>> {
-    let places = large.places();
-    let Some(copy) = reference::copied(small, places.1.len())?.filter(|_| reference::may_copy(*join.join_type(), is_left)) else {
-        return Ok(None);
-    };
-    let as_copy =
-        |route: &Arc<Route>| Arc::new(Route { why: "a reference table: each worker reads its copy".into(), ..Route::clone(route) });
-    let routes = large.routes().iter().cloned().chain(small.routes().iter().map(as_copy)).collect();
-    let own = Arc::clone(large.fragment());
-    let (left, right) = if is_left { (copy, own) } else { (own, copy) };
-    Ok(Some(Beside { left, right, places, routes }))
-}
-
-/// A join's left side, whose scans tell no order: see [`crate::optimizer::equivalences`].
-fn without_order(fragment: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-    let unordered = fragment.transform_up(|node| match node.downcast_ref::<ScanExec>().filter(|scan| scan.order().is_some()) {
-        Some(scan) => Ok(Transformed::yes(Arc::new(ScanExec::new(Arc::new(ScanSpec::clone(scan.spec())), node.schema())) as _)),
-        None => Ok(Transformed::no(node)),
-    });
-    Ok(unordered?.data)
-}
-
-/// Where the partition columns are behind a join, on a side whose rows all stay what they are.
-fn joined_layout(join: &HashJoinExec, left: Option<&Layout>, right: Option<&Layout>) -> Option<Layout> {
-    let width = join.left().schema().fields().len();
-    let at = |place: usize| match &join.projection {
-        Some(projection) => projection.iter().position(|p| *p == place),
-        None => Some(place),
-    };
-    match join.join_type() {
-        JoinType::Inner => left.and_then(|left| left.moved(at)).or_else(|| right?.moved(|place| at(place + width))),
-        JoinType::Left | JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark => left?.moved(at),
-        JoinType::Right => right?.moved(|place| at(place + width)),
-        JoinType::RightSemi | JoinType::RightAnti | JoinType::RightMark => right?.moved(at),
-        JoinType::Full => None,
-    }
+fn changed(new: Option<Arc<dyn ExecutionPlan>>, old: &Arc<dyn ExecutionPlan>) -> Transformed<Arc<dyn ExecutionPlan>> {
+    new.map_or_else(|| Transformed::no(Arc::clone(old)), Transformed::yes)
 }
 
 /// Groups that no two streams share, as one scatter.
@@ -199,7 +115,7 @@ fn push(plan: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPla
                     Some(limit) => limited(scatter.fragment(), limit.fetch())?,
                     None => replace_children_if_necessary(Arc::clone(&plan), vec![Arc::clone(scatter.fragment())])?,
                 };
-                let layout = scatter.layout().and_then(|layout| layout_above(&plan, layout));
+                let layout = scatter.layout().and_then(|layout| layout.above(&plan));
                 Some(Arc::new(scatter.with_fragment(inside, layout)) as Arc<dyn ExecutionPlan>)
             }
             _ => None,
@@ -210,22 +126,6 @@ fn push(plan: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPla
         Some(scatter) => Transformed::yes(scatter),
         None => Transformed::no(plan),
     })
-}
-
-/// Where the partition columns are behind an operator.
-fn layout_above(plan: &Arc<dyn ExecutionPlan>, layout: &Layout) -> Option<Layout> {
-    if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
-        let exprs = projection.expr();
-        return layout.moved(|place| exprs.iter().position(|p| p.expr.downcast_ref::<Column>().is_some_and(|c| c.index() == place)));
-    }
-    if let Some(filter) = plan.downcast_ref::<FilterExec>() {
-        return match filter.projection() {
-            Some(projection) => layout.moved(|place| projection.iter().position(|p| *p == place)),
-            None => Some(layout.clone()),
-        };
-    }
-    let keeps_columns = plan.downcast_ref::<SortExec>().is_some() || plan.downcast_ref::<LocalLimitExec>().is_some();
-    keeps_columns.then(|| layout.clone())
 }
 
 fn may_go(plan: &Arc<dyn ExecutionPlan>, scatter: &ScatterExec) -> Result<bool> {
@@ -247,19 +147,4 @@ fn may_go(plan: &Arc<dyn ExecutionPlan>, scatter: &ScatterExec) -> Result<bool> 
         single && plan.downcast_ref::<GlobalLimitExec>().is_some()
     };
     Ok(of_each_partition && !needs_coordinator(plan)?)
-}
-
-/// Whether an expression of the operator can be computed by the coordinator only.
-fn needs_coordinator(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
-    let mut found = match plan.downcast_ref::<AggregateExec>() {
-        Some(aggregate) => !aggregate.aggr_expr().iter().all(|call| codec::knows_aggregate(call.fun().name())),
-        None => false,
-    };
-    plan.apply_expressions(&mut |expr| {
-        expr.apply(|part: &Arc<dyn PhysicalExpr>| {
-            found |= is_bound_to_coordinator(part);
-            Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-        })
-    })?;
-    Ok(found)
 }

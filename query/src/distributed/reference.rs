@@ -62,6 +62,6 @@ pub fn fetch(schema: &SchemaRef, context: ReadContext, task: &TaskContext) -> im
     move |spec| {
         let scan: Arc<dyn ExecutionPlan> = Arc::new(ScanExec::new(Arc::new(spec.clone()), schema));
         let plan = FragmentPlan::Encoded(codec::encode(&scan).map_err(|error| report(&error))?);
-        Ok(FragmentRequest { context, plan, output: 0, settings: settings.to_bytes().into() })
+        Ok(FragmentRequest { context, plan, output: 0, settings: settings.to_bytes().into(), share: None })
     }
 }

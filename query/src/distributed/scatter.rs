@@ -3,12 +3,13 @@
 //! Output partition i is output partition i of the fragment, run by the worker that owns what it reads. In one process the fragment and its
 //! batches pass without a copy; otherwise the fragment travels as bytes, encoded once.
 
+use crate::distributed::exchange::ExchangeExec;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use common::ids::GroupId;
-use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{EquivalenceProperties, LexOrdering, PhysicalExpr, PhysicalSortExpr};
@@ -116,10 +117,12 @@ impl ScatterExec {
             EmissionType::Incremental,
             Boundedness::Bounded,
         );
+        // A hedge would make the other side of an exchange run again.
+        let hedged = if fragment.exists(|node| Ok(node.is::<ExchangeExec>())).unwrap_or(true) { 1 } else { targets.len() };
         Self {
             fragment,
             copy_access: None,
-            requests: Arc::new(Scatter::new(targets.len())),
+            requests: Arc::new(Scatter::new(hedged)),
             targets,
             slots,
             layout,
@@ -152,8 +155,8 @@ impl ScatterExec {
         (Arc::clone(&self.slots), Arc::clone(&self.targets))
     }
 
-    /// Both fragments in the same streams: the slots of either side, who runs them, and the fragments.
-    pub fn beside(&self, other: &Self) -> Result<Beside> {
+    /// The streams of either of two scatters, and who runs them.
+    pub(super) fn places_with(&self, other: &Self) -> (Arc<[Slot]>, Arc<[Target]>) {
         let mut slots: Vec<Slot> = self.slots.iter().chain(other.slots.iter()).copied().collect();
         slots.sort_unstable();
         slots.dedup();
@@ -161,10 +164,16 @@ impl ScatterExec {
             side.slots.iter().position(|s| s == slot).map(|at| side.targets[at].partitions.clone()).unwrap_or_default()
         };
         let targets = slots.iter().map(|slot| Target::new(slot.0, of(self, slot).into_iter().chain(of(other, slot)))).collect();
+        (slots.into(), targets)
+    }
+
+    /// Both fragments in those streams.
+    pub fn beside(&self, other: &Self) -> Result<Beside> {
+        let (slots, targets) = self.places_with(other);
         let left = in_slots(&self.fragment, &self.slots, &slots)?;
         let right = in_slots(&other.fragment, &other.slots, &slots)?;
         let routes = self.routes.iter().chain(&other.routes).cloned().collect();
-        Ok(Beside { left, right, places: (slots.into(), targets), routes })
+        Ok(Beside { left, right, places: (slots, targets), routes })
     }
 
     /// What runs beside the data.
@@ -215,6 +224,9 @@ fn note_reads(fragment: &Arc<dyn ExecutionPlan>, stream: usize, streams: usize, 
         for piece in all.flat_map(|(_, pieces)| pieces).filter(|piece| target.partitions.contains(&piece.partition)) {
             reads.add_piece(target.group, spec, piece);
         }
+    }
+    if let Some(source) = fragment.downcast_ref().and_then(ExchangeExec::source) {
+        source.targets.iter().enumerate().for_each(|(at, target)| note_reads(&source.fragment, at, source.targets.len(), target, reads));
     }
     for child in fragment.children() {
         note_reads(child, stream, streams, target, reads);
@@ -326,6 +338,7 @@ impl ExecutionPlan for ScatterExec {
             plan,
             output: u32::try_from(partition).unwrap_or(u32::MAX),
             settings: statement.settings.to_bytes().into(),
+            share: None,
         };
         let (requests, directory, group) = (Arc::clone(&self.requests), Arc::clone(&statement.directory), target.group);
         let opened = async move { requests.fragment(directory.as_ref(), group, request).await };

@@ -1,5 +1,6 @@
 //! Which expressions only a coordinator can compute: those that read the catalog or the session, or that a worker cannot decode.
 
+use datafusion::common::tree_node::TreeNode;
 use std::sync::Arc;
 
 use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
@@ -14,6 +15,11 @@ pub(crate) fn is_bound_to_coordinator(part: &Arc<dyn PhysicalExpr>) -> bool {
             || registry::scalar_udf(call.fun().name()).is_none()
     };
     part.downcast_ref::<ScalarSubqueryExpr>().is_some() || part.downcast_ref().is_some_and(stays)
+}
+
+/// Whether an expression can be computed anywhere and any number of times, with the same result and no effect.
+pub(crate) fn is_repeatable(expr: &Arc<dyn PhysicalExpr>) -> bool {
+    !expr.exists(|part| Ok(part.is_volatile_node() || is_bound_to_coordinator(part))).unwrap_or(true)
 }
 
 /// Functions that ask the catalog or the session.

@@ -176,7 +176,7 @@ impl Lookup {
         let places: Vec<usize> = (0..self.columns.len()).filter(|at| matches!(self.columns[*at], ScanColumn::Stored(_))).collect();
         let internal = |e: arrow::error::ArrowError| Report::internal(e.to_string());
         let schema = Arc::new(self.schema.project(&places).map_err(internal)?);
-        let mut builder = BatchBuilder::new(self.table.row_types(), self.table.missing_values(), &stored, schema);
+        let mut builder = BatchBuilder::new((&self.table.row_types(), &self.table.missing_values()), &stored, schema, 0);
         let (mut keys, mut versions) = (BinaryBuilder::new(), UInt64Builder::new());
         for (key, row) in found {
             let Some(row) = row else { continue };

@@ -3,7 +3,14 @@
 //! Columns of plans have names that are unique ([`PLAN_NAME_SEPARATOR`]), functions have names that tell their signature, and comparisons go through
 //! keys. None of that is shown.
 
+use common::columns::cell;
+use common::datum::Datum;
+use common::numeric::Numeric;
+use common::types::Scalar;
+use partition::key::{KeyColumn, KeySchema};
 use std::sync::Arc;
+use types::format_settings::FormatSettings;
+use types::value::text_output::to_text;
 
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
@@ -26,10 +33,13 @@ pub(super) fn text(expr: &Arc<dyn PhysicalExpr>) -> String {
     }
     if let Some(binary) = expr.downcast_ref::<BinaryExpr>() {
         let level = level(binary.op());
+        let compares_numerics = [binary.left(), binary.right()].into_iter().any(is_numeric_key);
         // AND and OR chain without parentheses.
         let side = |expr: &Arc<dyn PhysicalExpr>| match expr.downcast_ref::<BinaryExpr>() {
             Some(inner) if self::level(inner.op()) > level || (inner.op() == binary.op() && level < COMPARISON) => text(expr),
             Some(_) => format!("({})", text(expr)),
+            None if let (true, Some(number)) = (compares_numerics, numeric(expr)) => number.to_string(),
+            None if level <= COMPARISON && (call_of(expr).is_some() || level < COMPARISON) => text(expr),
             None => operand(expr),
         };
         return format!("{} {} {}", side(binary.left()), binary.op(), side(binary.right()));
@@ -48,7 +58,9 @@ pub(super) fn text(expr: &Arc<dyn PhysicalExpr>) -> String {
     }
     if let Some(list) = expr.downcast_ref::<InListExpr>() {
         let not = if list.negated() { "NOT " } else { "" };
-        return format!("{} {not}IN ({})", operand(list.expr()), texts(list.list()));
+        let element =
+            |element| numeric(element).filter(|_| is_numeric_key(list.expr())).map_or_else(|| text(element), |number| number.to_string());
+        return format!("{} {not}IN ({})", operand(list.expr()), list.list().iter().map(element).collect::<Vec<_>>().join(", "));
     }
     if let Some(case) = expr.downcast_ref::<CaseExpr>() {
         return self::case(case);
@@ -58,13 +70,22 @@ pub(super) fn text(expr: &Arc<dyn PhysicalExpr>) -> String {
         let word = if like.case_insensitive() { "ILIKE" } else { "LIKE" };
         return format!("{} {not}{word} {}", operand(like.expr()), operand(like.pattern()));
     }
-    if let Some(call) = expr.downcast_ref::<ScalarFunctionExpr>() {
-        return function(call.fun().name(), call.args());
+    if let Some((plain, call)) = call_of(expr) {
+        return function(plain, call);
     }
     if expr.downcast_ref::<ScalarSubqueryExpr>().is_some() {
         return "(subquery)".to_owned();
     }
     name(&expr.to_string())
+}
+
+fn is_numeric_key(expr: &Arc<dyn PhysicalExpr>) -> bool {
+    call_of(expr).is_some_and(|(plain, _)| plain == "numeric_key")
+}
+
+/// A constant that has become a numeric's key.
+fn numeric(expr: &Arc<dyn PhysicalExpr>) -> Option<Numeric> {
+    if let ScalarValue::Binary(Some(key)) = expr.downcast_ref::<Literal>()?.value() { numeric_of_key(key) } else { None }
 }
 
 /// How an operator that is a comparison binds; arithmetic binds closer.
@@ -130,7 +151,7 @@ pub fn name(of: &str) -> String {
     if of == "count(Int64(1))" {
         return "count(*)".to_owned();
     }
-    without_qualifiers(of)
+    without_qualifiers(of).replace("__common_expr_", "common_")
 }
 
 /// A logical expression's text with constants in SQL's form.
@@ -189,38 +210,89 @@ fn plain_function(unique: &str) -> &str {
     unique.split('(').next().unwrap_or(unique)
 }
 
-fn function(unique: &str, args: &[Arc<dyn PhysicalExpr>]) -> String {
-    let plain = plain_function(unique);
-    let is_operator = !plain.starts_with(|c: char| c.is_alphabetic() || c == '_');
-    match args {
-        // Keys stand for the value in comparisons; conversions of a number's form change no value.
-        [only] if plain.ends_with("_key") || plain == "numeric_bytes" => text(only),
-        [left, right] if plain == "~~" => format!("{} LIKE {}", operand(left), operand(right)),
-        [left, right] if plain == "!~~" => format!("{} NOT LIKE {}", operand(left), operand(right)),
-        [left, right] if is_operator => format!("{} {plain} {}", operand(left), operand(right)),
-        [left, right] if plain.starts_with("decimal_") => {
-            let op = match plain {
-                "decimal_add" => "+",
-                "decimal_subtract" => "-",
-                "decimal_multiply" => "*",
-                "decimal_divide" => "/",
-                _ => return format!("{plain}({})", texts(args)),
-            };
-            format!("{} {op} {}", operand(left), operand(right))
+fn is_operator(name: &str) -> bool {
+    !name.starts_with(|first: char| first.is_alphabetic() || first == '_')
+}
+
+/// The symbol of a call that is written between its operands.
+pub fn infix(name: &str) -> Option<&str> {
+    Some(match name.strip_prefix("decimal_").or_else(|| name.strip_prefix("exact_")).unwrap_or(name) {
+        "add" => "+",
+        "subtract" => "-",
+        "multiply" => "*",
+        "divide" => "/",
+        "remainder" => "%",
+        "~~" | "like_rows" => "LIKE",
+        "!~~" => "NOT LIKE",
+        symbol if is_operator(symbol) => symbol,
+        _ => return None,
+    })
+}
+
+/// Whether a call stands for its first argument: a key in a comparison, or another form of the same value.
+pub fn is_transparent(name: &str) -> bool {
+    name.ends_with("_key")
+        || matches!(name, "numeric_bytes" | "decimal_widen" | "midnight" | "midnight_in_zone" | "assign" | "assign_by_settings")
+}
+
+/// The numeric whose comparison key this is, which is its form in a stored key too.
+pub fn numeric_of_key(key: &[u8]) -> Option<Numeric> {
+    let column = KeyColumn::ascending(Scalar::Numeric.into());
+    let mut marked = Vec::with_capacity(key.len() + 1);
+    column.encode(&Datum::Numeric(Numeric::zero()), &mut marked).ok()?;
+    marked.truncate(1);
+    marked.extend_from_slice(key);
+    match (KeySchema { columns: vec![column], hash_columns: 0, hash_buckets: 1, salts: Vec::new() }).decode(&marked).0.pop()? {
+        Datum::Numeric(number) => Some(number),
+        _ => None,
+    }
+}
+
+/// The call that an expression is, by its plain name.
+fn call_of(expr: &Arc<dyn PhysicalExpr>) -> Option<(&str, &ScalarFunctionExpr)> {
+    expr.downcast_ref::<ScalarFunctionExpr>().map(|call| (plain_function(call.fun().name()), call))
+}
+
+fn function(plain: &str, call: &ScalarFunctionExpr) -> String {
+    let described = functions::described_types(call.fun());
+    let argument = |(at, arg): (usize, &Arc<dyn PhysicalExpr>)| {
+        let ty = described.and_then(|(types, _)| types.get(at).copied());
+        let value = arg
+            .downcast_ref::<Literal>()
+            .zip(ty)
+            .and_then(|(constant, ty)| Some((cell(&constant.value().to_array().ok()?, 0, ty).ok()?, ty)));
+        match value.filter(|(value, _)| !value.is_null()).map(|(value, ty)| (to_text(&value, ty, &FormatSettings::default()), ty)) {
+            Some((shown, ty)) if ty.is_array || ty.scalar.category() != 'N' => format!("'{}'", shown.replace('\'', "''")),
+            Some((shown, _)) => shown,
+            None => operand(arg),
         }
-        [only] if is_operator => format!("{plain}{}", operand(only)),
-        _ => format!("{plain}({})", texts(args)),
+    };
+    let args: Vec<String> = call.args().iter().enumerate().map(argument).collect();
+    match (plain.split_once(' '), infix(plain), args.as_slice()) {
+        _ if let (true, Some(value)) = (is_transparent(plain), call.args().first()) => text(value),
+        (Some((quantifier, op)), _, [value, array]) => format!("{value} {op} {} ({array})", quantifier.to_uppercase()),
+        (_, Some(symbol), [left, right]) => format!("{left} {symbol} {right}"),
+        (_, Some(symbol), [only]) => format!("{symbol}{only}"),
+        (.., [value]) if let (true, Some((_, result))) = (plain.starts_with("cast"), described) => {
+            format!("{value}::{}", result.display_name())
+        }
+        _ => format!("{plain}({})", args.join(", ")),
     }
 }
 
 /// An expression as an operand: in parentheses when it has operands itself.
 fn operand(expr: &Arc<dyn PhysicalExpr>) -> String {
-    let shown = text(expr);
-    let is_compound = expr.downcast_ref::<BinaryExpr>().is_some()
-        || expr.downcast_ref::<InListExpr>().is_some()
-        || expr.downcast_ref::<CaseExpr>().is_some()
-        || expr.downcast_ref::<NotExpr>().is_some();
-    if is_compound { format!("({shown})") } else { shown }
+    if let Some((_, call)) = call_of(expr).filter(|(plain, _)| is_transparent(plain))
+        && let Some(value) = call.args().first()
+    {
+        return operand(value);
+    }
+    let is_compound = expr.is::<BinaryExpr>()
+        || expr.is::<InListExpr>()
+        || expr.is::<CaseExpr>()
+        || expr.is::<NotExpr>()
+        || call_of(expr).is_some_and(|(plain, _)| infix(plain).is_some());
+    if is_compound { format!("({})", text(expr)) } else { text(expr) }
 }
 
 fn case(case: &CaseExpr) -> String {

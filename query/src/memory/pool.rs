@@ -3,15 +3,18 @@
 //! Reservations are granted in the order in which they come, up to the limit. Those that can spill count twice: sorting and writing out what
 //! they hold takes as much again, and the operators that cannot spill need the room.
 //!
+//! Caches may [borrow](common::spare_memory) three quarters of the pool, less twice what is reserved.
+//!
 //! A request is also an interruption point: a sort that merges its batches for a spill file calls no other code of ours until it has finished.
 
+use common::spare_memory::SPARE;
 use std::cell::Cell;
 use std::fmt;
 
 use common::interrupt;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool, MemoryReservation, human_readable_size};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 /// A consumer with less than this fraction of the pool gains nothing by spilling: only the limit itself refuses it.
 const SMALL_CONSUMER_FRACTION: usize = 64;
@@ -55,7 +58,16 @@ impl Used {
 
 impl StatementPool {
     pub(super) fn new(limit: usize) -> Self {
-        Self { limit, used: Mutex::default() }
+        let pool = Self { limit, used: Mutex::default() };
+        pool.offer_rest(pool.used.lock());
+        pool
+    }
+
+    /// Caches give memory back without the lock.
+    fn offer_rest(&self, used: MutexGuard<'_, Used>) {
+        let rest = (self.limit / 4 * 3).saturating_sub(2 * used.total);
+        drop(used);
+        SPARE.offer(rest);
     }
 
     fn grants(&self, used: &Used, reservation: &MemoryReservation, bytes: usize) -> bool {
@@ -81,7 +93,9 @@ impl MemoryPool for StatementPool {
     }
 
     fn grow(&self, reservation: &MemoryReservation, additional: usize) {
-        self.used.lock().add(reservation, additional);
+        let mut used = self.used.lock();
+        used.add(reservation, additional);
+        self.offer_rest(used);
     }
 
     fn shrink(&self, reservation: &MemoryReservation, shrink: usize) {
@@ -90,6 +104,7 @@ impl MemoryPool for StatementPool {
         if reservation.consumer().can_spill() {
             used.spillable -= shrink;
         }
+        self.offer_rest(used);
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
@@ -100,6 +115,7 @@ impl MemoryPool for StatementPool {
         let mut used = self.used.lock();
         if additional == 0 || self.grants(&used, reservation, additional) {
             used.add(reservation, additional);
+            self.offer_rest(used);
             return Ok(());
         }
         let total = used.total;

@@ -107,8 +107,11 @@ impl SpillFile {
 }
 
 /// A queue of batches: in memory while the budget has room, otherwise in a file.
-pub struct Spool {
-    batches: VecDeque<Spooled>,
+pub struct Spool(Spools);
+
+/// Several queues that share their memory and their file.
+pub(crate) struct Spools {
+    queues: Vec<VecDeque<Spooled>>,
     memory: Reservation,
     file: SpillFile,
 }
@@ -118,9 +121,38 @@ enum Spooled {
     File(Extent),
 }
 
+impl Spools {
+    pub(crate) fn new(count: usize) -> Self {
+        let queues = std::iter::repeat_with(VecDeque::new).take(count).collect();
+        Self { queues, memory: Reservation::spillable("intermediate rows"), file: SpillFile::default() }
+    }
+
+    pub(crate) fn push(&mut self, queue: usize, batch: RecordBatch) -> Result<(), Report> {
+        let batch = compacted(batch).map_err(|e| report(&e))?;
+        let bytes = get_record_batch_memory_size(&batch);
+        let spooled = match self.memory.grow(bytes).is_ok() {
+            true => Spooled::Memory { batch, bytes },
+            false => Spooled::File(self.file.append_batch(&batch)?),
+        };
+        self.queues[queue].push_back(spooled);
+        Ok(())
+    }
+
+    pub(crate) fn pop(&mut self, queue: usize) -> Result<Option<RecordBatch>, Report> {
+        match self.queues[queue].pop_front() {
+            Some(Spooled::Memory { batch, bytes }) => {
+                self.memory.shrink(bytes);
+                Ok(Some(batch))
+            }
+            Some(Spooled::File(extent)) => self.file.read_batch(extent).map(Some),
+            None => Ok(None),
+        }
+    }
+}
+
 impl Default for Spool {
     fn default() -> Self {
-        Self { batches: VecDeque::new(), memory: Reservation::spillable("intermediate rows"), file: SpillFile::default() }
+        Self(Spools::new(1))
     }
 }
 
@@ -136,26 +168,12 @@ impl Spool {
 
     /// Adds a batch at the end.
     pub fn push(&mut self, batch: RecordBatch) -> Result<(), Report> {
-        let batch = compacted(batch).map_err(|e| report(&e))?;
-        let bytes = get_record_batch_memory_size(&batch);
-        let spooled = match self.memory.grow(bytes).is_ok() {
-            true => Spooled::Memory { batch, bytes },
-            false => Spooled::File(self.file.append_batch(&batch)?),
-        };
-        self.batches.push_back(spooled);
-        Ok(())
+        self.0.push(0, batch)
     }
 
     /// Takes the first batch.
     pub fn pop(&mut self) -> Result<Option<RecordBatch>, Report> {
-        match self.batches.pop_front() {
-            Some(Spooled::Memory { batch, bytes }) => {
-                self.memory.shrink(bytes);
-                Ok(Some(batch))
-            }
-            Some(Spooled::File(extent)) => self.file.read_batch(extent).map(Some),
-            None => Ok(None),
-        }
+        self.0.pop(0)
     }
 
     /// The batches in their order.

@@ -482,6 +482,11 @@ enum Shape {
 
 impl Shape {
     fn fits(self, subquery: &Subquery, around: &DFSchema) -> Result<bool> {
+        // Without correlation there is nothing to pull up, whatever the subqueries in its own expressions name.
+        let is_dependent = |node: &LogicalPlan| Ok(node.contains_outer_reference() || Apply::of(node).is_some());
+        if self == Self::Rows && subquery.outer_ref_columns.is_empty() && !subquery.subquery.exists(is_dependent)? {
+            return Ok(true);
+        }
         // All outer references mean the query right around.
         let mut near = true;
         visit_outer(&subquery.subquery, &mut |column| near &= around.has_column(column))?;

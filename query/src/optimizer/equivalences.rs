@@ -128,7 +128,7 @@ pub(crate) struct VaryingExec {
 }
 
 impl VaryingExec {
-    fn new(input: Arc<dyn ExecutionPlan>) -> Self {
+    pub(crate) fn new(input: Arc<dyn ExecutionPlan>) -> Self {
         let equivalences = EquivalenceProperties::new(input.schema());
         let of = input.properties();
         let properties = PlanProperties::new(equivalences, of.partitioning.clone(), of.emission_type, of.boundedness);

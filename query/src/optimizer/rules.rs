@@ -29,10 +29,10 @@ use crate::optimizer::equivalences::ForgetEquivalences;
 use crate::optimizer::filter_placement::PlaceFilters;
 use crate::optimizer::functional_dependencies::ForgetDependencies;
 use crate::optimizer::join_keys::KeysOfEqualities;
+use crate::optimizer::join_order::OrderJoins;
 use crate::optimizer::projection_placement::PlaceProjections;
 use crate::optimizer::simplify::Simplify;
 use crate::optimizer::sort_order::{KeepWrittenSorts, SortWhereOrderIsLost};
-use crate::table_sizes::TableSizes;
 
 type LogicalRule = Arc<dyn OptimizerRule + Send + Sync>;
 type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
@@ -66,9 +66,9 @@ pub(crate) fn logical() -> Result<Vec<LogicalRule>, Report> {
 }
 
 /// The physical rules. Co-located operators are combined before DataFusion's rules run; other operators move into fragments once the exchanges are placed.
-pub(crate) fn physical(sizes: &Arc<TableSizes>) -> Result<Vec<PhysicalRule>, Report> {
+pub(crate) fn physical() -> Result<Vec<PhysicalRule>, Report> {
     let mut rules: Vec<PhysicalRule> =
-        vec![Arc::new(OwnRecursion), Arc::new(KeepCallOrder), Arc::new(BuildSmallerSides(Arc::clone(sizes))), Arc::new(Colocate)];
+        vec![Arc::new(OwnRecursion), Arc::new(KeepCallOrder), Arc::new(OrderJoins), Arc::new(BuildSmallerSides), Arc::new(Colocate)];
     rules.extend(PhysicalOptimizer::new().rules);
     let mut list: RuleList<PhysicalRule> = RuleList { rules, name_of: |rule| rule.name() };
     // Filters are placed already, and none of our scans absorbs one.

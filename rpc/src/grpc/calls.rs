@@ -8,7 +8,7 @@ use crate::calls::{CatalogCall, WorkerCall};
 use crate::coordinator_api::{Notified, SessionEnd};
 use crate::host_api::{Addressee, CatalogContext, PeerCall, ReplicaMessage};
 use crate::statistics::StatisticsCall;
-use crate::worker_api::{Answer, FragmentPlan, FragmentRequest, ReadContext};
+use crate::worker_api::{Answer, FragmentPlan, FragmentRequest, ReadContext, Share};
 
 /// A request with one answer.
 #[derive(Debug, Serialize, Deserialize)]
@@ -60,22 +60,24 @@ pub(crate) struct EncodedFragment {
     plan: Bytes,
     output: u32,
     settings: Bytes,
+    #[serde(default)]
+    share: Option<Share>,
 }
 
 impl EncodedFragment {
     /// The request as it is sent.
     pub(crate) fn new(request: FragmentRequest) -> Answer<Self> {
-        let FragmentRequest { context, plan, output, settings } = request;
+        let FragmentRequest { context, plan, output, settings, share } = request;
         let plan = match plan {
             FragmentPlan::Encoded(plan) => plan,
             FragmentPlan::Local(plan) => plan.encode()?,
         };
-        Ok(Self { context, plan, output, settings })
+        Ok(Self { context, plan, output, settings, share })
     }
 
     /// The request as it was meant.
     pub(crate) fn into_request(self) -> FragmentRequest {
-        let Self { context, plan, output, settings } = self;
-        FragmentRequest { context, plan: FragmentPlan::Encoded(plan), output, settings }
+        let Self { context, plan, output, settings, share } = self;
+        FragmentRequest { context, plan: FragmentPlan::Encoded(plan), output, settings, share }
     }
 }

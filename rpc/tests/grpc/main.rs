@@ -94,7 +94,7 @@ const CONTEXT: ReadContext = ReadContext {
 };
 
 fn fragment(plan: FragmentPlan) -> FragmentRequest {
-    FragmentRequest { context: CONTEXT, plan, output: 1, settings: Bytes::from_static(b"settings") }
+    FragmentRequest { context: CONTEXT, plan, output: 1, settings: Bytes::from_static(b"settings"), share: None }
 }
 
 fn scan(text: &'static str) -> FragmentRequest {

@@ -21,7 +21,7 @@ use rpc::host_api::HostApi;
 use storage::disk::{Disk, RealDisk};
 use telemetry::latency::Latencies;
 use txn::coordinator::Coordinator;
-use txn::upkeep::statistics::ROUTES;
+use txn::upkeep::counters::ROUTES;
 
 /// What takes longer to look up is left out.
 const LOOKUP_WAIT: Duration = Duration::from_secs(3);

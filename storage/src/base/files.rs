@@ -33,7 +33,7 @@ pub(crate) struct BaseFiles {
 impl BaseFiles {
     /// For the bases of a data directory that no engine has open.
     pub(crate) fn offline(disk: Arc<dyn Disk>, data_directory: &Path, id: u64) -> Self {
-        let (directory, columns) = (data_directory.join(directory::BASE), Arc::new(ColumnCache::new(0, 0)));
+        let (directory, columns) = (data_directory.join(directory::BASE), ColumnCache::new(0, 0, &common::spare_memory::SPARE));
         Self { disk, directory, id, page_bytes: INSPECTION_CACHE_BYTES, columns }
     }
 

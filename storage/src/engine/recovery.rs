@@ -50,7 +50,7 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
     let witness = Witness::open(&*disk, &directory, identity.id)?;
     witness.check_against(&state)?;
     let files = Arc::new(LogFiles::open(Arc::clone(&disk), &directory.join(directory::LOG), identity.seal(), Some(witness.mark()))?);
-    let columns = Arc::new(ColumnCache::new(options.column_cache_bytes, options.column_block_rows));
+    let columns = ColumnCache::new(options.column_cache_bytes, options.column_block_rows, &common::spare_memory::SPARE);
     let bases =
         BaseFiles { page_bytes: options.base_cache_bytes, columns, ..BaseFiles::offline(Arc::clone(&disk), &directory, identity.id) };
     let opened = open_bases(&options, &bases, &state)?;

@@ -46,11 +46,15 @@ pub(super) enum Need {
 }
 
 impl Rules<'_> {
+    /// The rows of a transaction when the disk has room.
+    pub(super) fn rows_in_memory(&self) -> usize {
+        (self.memtable_bytes_max / MEMORY_PER_ROW).clamp(ROWS_IN_MEMORY_MIN, ROWS_MAX)
+    }
+
     /// For the next transaction.
     pub(super) fn limits(&self) -> Limits {
         let available = usize::try_from(self.space.measure()).unwrap_or(usize::MAX);
-        let in_memory = (self.memtable_bytes_max / MEMORY_PER_ROW).max(ROWS_IN_MEMORY_MIN);
-        let rows = (available / SPACE_PER_ROW).min(in_memory).clamp(ROWS_MIN, ROWS_MAX);
+        let rows = (available / SPACE_PER_ROW).clamp(ROWS_MIN, self.rows_in_memory());
         Limits { rows, bytes: (available / SPACE_PER_BYTE).clamp(BYTES_MIN, BYTES_MAX) }
     }
 

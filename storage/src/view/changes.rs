@@ -49,8 +49,7 @@ pub(super) fn has_changed(
         return Ok(true);
     }
     match &layers.base {
-        // A tagged version may have been written before the snapshot and committed after it.
-        Some(base) if base.newest > since || base.has_tags => in_base(base, &range, &mut judge),
+        Some(base) if base.last_commit(transactions)? > since => in_base(base, &range, &mut judge),
         _ => Ok(false),
     }
 }

@@ -285,6 +285,36 @@ fn a_big_transaction_goes_to_the_base_tagged_and_loses_its_tags_in_time() {
 }
 
 #[test]
+fn loaded_rows_stay_as_they_are_after_a_commit_and_go_after_an_abort() {
+    let dir = tempfile::tempdir().unwrap();
+    let reopen = || Engine::open(EngineOptions { memtable_bytes_max: 512 << 10, ..options(dir.path()) }).unwrap();
+    let (engine, value) = (reopen(), "v".repeat(100));
+    let rows = |prefix: &str, count: usize| (0..count).map(|key| put(&format!("{prefix}{key:05}"), &value)).collect();
+    let tagged_rows = |engine: &Engine, lo: &str, hi: &str, id: u64| {
+        let (range, mut count) = (ScanRange { relation: TABLE, lo: lo.as_bytes(), hi: Some(hi.as_bytes()), reverse: false }, 0);
+        let mut visit = |_: &[u8], at, _: &[u8]| {
+            count += usize::from(at == Timestamp::MAX);
+            ControlFlow::Continue(())
+        };
+        engine.view(SHARD).scan(range, Timestamp(99), Some(OwnWrites::all(TransactionId(id))), &mut visit).unwrap();
+        count
+    };
+    engine.append(&[provisional(5, 20, rows("a", 3_000)), provisional(6, 21, rows("b", 10_000))]).unwrap();
+    engine.checkpoint().unwrap();
+    assert_eq!((tagged_rows(&engine, "a", "b", 5), tagged_rows(&engine, "b", "c", 6)), (3_000, 10_000));
+    engine.append(&[decide(5, Some(30)), decide(6, None)]).unwrap();
+    engine.shut_down().unwrap();
+    drop(engine);
+    let engine = reopen();
+    engine.set_oldest_snapshot(Timestamp(40));
+    engine.compact().unwrap();
+    assert!(tagged_rows(&engine, "a", "b", 5) > 2_900 && tagged_rows(&engine, "b", "c", 6) == 0);
+    assert_eq!(scan(&engine, "", None, false, 40).matches("@30=").count(), 3_000);
+    let range = ScanRange { relation: TABLE, lo: b"a02", hi: None, reverse: false };
+    assert_eq!([29, 30].map(|since| engine.view(SHARD).has_changed(range, Timestamp(since), TransactionId(9)).unwrap()), [true, false]);
+}
+
+#[test]
 fn a_scan_stops_and_goes_on() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());

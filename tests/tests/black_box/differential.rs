@@ -9,6 +9,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test fails by panicking, and tells what it counted")]
 
 mod access_paths;
+mod joins;
 
 use std::fmt::Write;
 use std::path::PathBuf;

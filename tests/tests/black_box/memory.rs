@@ -243,3 +243,29 @@ fn pieces_of_a_statement_agree() {
         assert_eq!(watched.run("DELETE FROM big RETURNING id, w").lines().count(), 3000);
     });
 }
+
+/// Each side has 80 MB, and is joined by a column that it is not partitioned by.
+#[test]
+fn large_tables_join_at_the_workers_and_not_at_the_coordinator() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(directory.path(), 3).unwrap();
+    let mut client = Client::connect(cluster.address()).unwrap();
+    client.set_limit(STATEMENT_LIMIT);
+    for (table, key) in [("sent", "i"), ("received", "40001 - i")] {
+        client.execute(&format!("CREATE TABLE {table} (id int PRIMARY KEY, k int, body text) WITH (partitions = 6)")).unwrap();
+        client.execute(&format!("INSERT INTO {table} SELECT i, {key}, lpad(i::text, 2000) FROM generate_series(1, 40000) i")).unwrap();
+    }
+    (0..3).for_each(|at| cluster.restart_worker_with(at, &ENVIRONMENT).unwrap());
+    cluster.restart_coordinator_with(0, &ENVIRONMENT).unwrap();
+    let coordinator = &cluster.coordinators[0].process;
+    let processes: Vec<&Process> = cluster.workers.iter().map(|worker| &worker.process).collect();
+    let mut watched = Watched::new(Client::connect(cluster.address()).unwrap(), &processes);
+    watched.expect(&[("SELECT count(*) FROM item JOIN hit USING (id)", "3000")]);
+    let before = peak_mb(coordinator);
+    let join = "SELECT count(*), count(*) FILTER (WHERE s.body < r.body) FROM sent s JOIN received r USING (k)";
+    watched.expect(&[(join, "40000|20000")]);
+    let plan = watched.run(&format!("EXPLAIN (ANALYZE) {join}"));
+    let bytes = plan.split_once(" bytes=").and_then(|(_, rest)| rest.split(' ').next()?.parse::<u64>().ok());
+    assert!(plan.matches("Shuffle").count() == 2 && bytes.is_some_and(|bytes| bytes < 100_000), "{plan}");
+    assert!(peak_mb(coordinator) < before + 40, "the coordinator grew from {before} MB to {} MB", peak_mb(coordinator));
+}

@@ -5,9 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use tests::client::Address;
+use tests::client::{Address, Client};
 use tests::partita::{Cluster, Partita, command};
 use tests::process::{Process, Signal};
+
+use crate::replication::{await_rows, run};
 
 const FORMATS: [&str; 5] = ["format-1", "format-2", "format-3", "format-4", "format-5"];
 
@@ -80,6 +82,23 @@ fn a_cluster_that_was_killed() {
     for format in FORMATS {
         a_cluster_opens(format, "cluster-killed");
     }
+}
+
+/// The fixture has 3,000 rows `{"n": id}`, and a GIN index that is a definition alone.
+#[test]
+fn a_gin_index_without_entries_gets_them() {
+    let directory = unpack("format-3", "gin");
+    let partita = Partita::start(directory.path(), 1).unwrap();
+    let mut client = Client::connect(partita.address()).unwrap();
+    let query = r#"SELECT id FROM docs WHERE body @> '{"n": 7}' ORDER BY id"#;
+    assert_eq!(
+        run(&mut client, &format!(r#"SET partita.executor = auto; INSERT INTO docs VALUES (5000, '{{"n": 7}}'); {query}"#)),
+        "7 5000"
+    );
+    await_rows(&mut client, &format!("{query}; SELECT idx_scan > 0 FROM pg_stat_user_indexes WHERE indexrelname = 'docs_body'"), "t");
+    assert!(run(&mut client, &format!("EXPLAIN {query}")).contains("docs_body"));
+    assert_eq!(run(&mut client, query), "7 5000");
+    assert_eq!(run(&mut client, "SELECT indexname FROM pg_indexes WHERE tablename = 'docs' ORDER BY 1"), "docs_body docs_pkey");
 }
 
 /// Each start is killed a little later than the one before, until one has got ready.

@@ -5,7 +5,7 @@ use catalog::objects::{Index, IndexScope, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::{Oid, PartitionId, RelationId, TransactionId};
-use common::row::{Field as StoredField, RowError, RowReader, encode_row};
+use common::row::{Field as StoredField, RowError, RowReader, encode_row, width_of};
 use common::types::{Scalar, SqlType};
 use partition::key::KeySchema;
 use query::inverted::{add_tokens, is_inverted, searched_type};
@@ -52,8 +52,8 @@ pub(crate) struct EntryMaker {
     value_types: Vec<SqlType>,
     row_types: Vec<SqlType>,
     missing: Vec<Datum>,
-    /// For each place of the stored row up to the last one that is read: whether it is read.
-    read: Vec<bool>,
+    /// For each place of the stored row up to the last one that is read: whether it is read, and its width.
+    read: Vec<(bool, Option<u8>)>,
 }
 
 /// The local indexes that a writer of a table maintains. Indexes that an open transaction has created or dropped count for that transaction alone.
@@ -88,8 +88,8 @@ impl EntryMaker {
         let value_types = std::iter::once(Scalar::Bytea.into()).chain(include.iter().map(|&place| row_types[place])).collect();
         let mut read = Vec::new();
         for place in indexed.places().chain(include.iter().copied()) {
-            read.resize(read.len().max(place + 1), false);
-            read[place] = true;
+            read.extend(row_types[..=place].iter().skip(read.len()).map(|ty| (false, width_of(*ty))));
+            read[place].0 = true;
         }
         let (key, local) = match &index.scope {
             IndexScope::Local => (index.key.clone(), true),
@@ -150,14 +150,15 @@ impl EntryMaker {
         let mut reader = RowReader::new(row)?;
         let mut values = vec![Datum::Null; self.read.len()];
         for (place, value) in values.iter_mut().enumerate() {
-            let ty = self.row_types[place];
-            let field = reader.next_field(ty)?;
-            if self.read[place] {
-                *value = match field {
-                    Some(field) => field.to_datum(ty)?,
-                    None => self.missing.get(place).cloned().unwrap_or(Datum::Null),
-                };
+            if let (false, width) = self.read[place] {
+                reader.next_bytes(width)?;
+                continue;
             }
+            let ty = self.row_types[place];
+            *value = match reader.next_field(ty)? {
+                Some(field) => field.to_datum(ty)?,
+                None => self.missing.get(place).cloned().unwrap_or(Datum::Null),
+            };
         }
         Ok(values)
     }

@@ -15,7 +15,7 @@ use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
 use common::error::{Report, SqlError};
-use common::ids::{OwnWrites, RelationId, ShardId, Timestamp, TransactionId};
+use common::ids::{GroupId, OwnWrites, RelationId, ShardId, Timestamp, TransactionId};
 use common::row::encode_row;
 use datafusion::error::DataFusionError;
 use datafusion::execution::memory_pool::MemoryConsumer;
@@ -27,7 +27,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::TryStreamExt;
 use partition::range::{KeyRange, successor};
 use query::scan::{AccessPath, ScanColumn, ScanPiece, ScanSource, ScanSpec};
-use rpc::worker_api::ReadContext;
+use rpc::worker_api::{BatchStream, FragmentRequest, ReadContext};
 use storage::{Piece, Progress, ReadOutcome, RowColumn, RowColumns, RowLayout, ScanEnd, ScanRange, View};
 
 use crate::core::Core;
@@ -119,6 +119,11 @@ impl StorageScan {
 }
 
 impl ScanSource for StorageScan {
+    fn fetch(&self, group: GroupId, request: FragmentRequest) -> BatchStream {
+        let directory = Arc::clone(&self.core.directory);
+        Box::pin(futures::stream::once(async move { directory.leader(group)?.fragment(request).await }).try_flatten())
+    }
+
     fn open(
         &self,
         spec: &ScanSpec,

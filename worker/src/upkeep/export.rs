@@ -15,8 +15,8 @@ use crate::core::Core;
 use crate::error::{Result, WorkerError};
 use crate::read::read;
 
-/// One call looks at about so many bytes.
-const SCANNED_BYTES: u64 = 512 << 10;
+/// One call looks at about so many bytes. A client's statement may have to wait for that long.
+const SCANNED_BYTES: u64 = 128 << 10;
 /// What a version counts for beside its key and value.
 const VERSION_BYTES: usize = 16;
 

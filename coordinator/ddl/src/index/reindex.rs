@@ -6,6 +6,7 @@
 //! Each table has a transaction of its own, unless a block is open, and writers wait for it. With CONCURRENTLY they go on and maintain both indexes; if the
 //! statement is cut off, the copy stays as `name_ccnew` and can be dropped. A primary key by which the rows are stored has no entries to rebuild.
 
+use query::inverted::{is_inverted, key_for};
 use std::sync::Arc;
 
 use catalog::objects::{Index, IndexState, PartitionMap, Table};
@@ -60,6 +61,27 @@ pub(crate) async fn execute(session: &mut SessionState, target: &ReindexTarget, 
             Vec::new()
         }
     };
+    rebuild_all(session, work, concurrently).await
+}
+
+/// The GIN indexes that an earlier release has left without entries, and that can have some.
+pub fn unfilled_indexes(state: &CatalogState) -> Vec<Arc<Index>> {
+    let is_shared = |table: &&Arc<Table>| {
+        !table.is_divided() && !table.is_mirror() && state.schema(table.schema).is_some_and(|schema| schema.owner.is_none())
+    };
+    let of_table = |table: &Arc<Table>| {
+        let is_unfilled = |index: &&Arc<Index>| !is_inverted(index) && key_for(table, index).is_some();
+        state.indexes_of(table).filter(is_unfilled).cloned().collect::<Vec<_>>()
+    };
+    state.tables().filter(is_shared).flat_map(of_table).collect()
+}
+
+/// Gives one of them its entries while writers go on, in a session that has no transaction.
+pub async fn fill_index(session: &mut SessionState, index: &Index) -> Result<(), Report> {
+    rebuild_all(session, vec![(index.table, Some(index.oid))], true).await
+}
+
+async fn rebuild_all(session: &mut SessionState, work: Vec<Work>, concurrently: bool) -> Result<(), Report> {
     for (table, index) in work {
         let is_alone = session.open_block(true);
         // It concerns all rows that there are now, whatever the transaction sees.

@@ -145,8 +145,11 @@ fn operator(text: &str) -> Entries {
         Some((text, actual)) => (text, actual.trim_end_matches(')')),
         None => (text, ""),
     };
+    let estimated = text.strip_suffix(')').and_then(|text| text.rsplit_once(" (rows=")).filter(|(_, rows)| rows.parse::<u128>().is_ok());
+    let text = estimated.map_or(text, |(text, _)| text);
     let (name, details) = text.split_once(": ").unwrap_or((text, ""));
     let mut out: Entries = vec![("Node Type", Value::Text(name.to_owned()))];
+    out.extend(estimated.map(|(_, rows)| ("Plan Rows", Value::Number(rows.to_owned()))));
     if !details.is_empty() {
         out.push(("Details", Value::Text(details.to_owned())));
     }

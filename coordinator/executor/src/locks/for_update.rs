@@ -52,8 +52,8 @@ const ROWS_AT_ONCE: usize = 10_000;
 /// What the query of a LIMIT or OFFSET may give: one number.
 const COUNT_BYTES_MAX: usize = 1 << 20;
 const PURPOSE: &str = "the rows of a locking query";
-/// With SKIP LOCKED so many rows are looked at, beside those that are wanted, before the rest is.
-const SKIPPED_FIRST: usize = 128;
+/// With SKIP LOCKED so many rows are looked at beside those that are wanted, in one pass after the other, before the rest is.
+const SKIPPED: [usize; 2] = [8, 256];
 
 /// Runs a statement that has locking queries.
 pub(crate) async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>, parameters: &[Datum]) -> Result<StatementResult, Report> {
@@ -218,7 +218,8 @@ impl<'a> Locking<'a> {
     ) -> Result<Vec<RecordBatch>, Report> {
         let total = self.wanted.map_or(usize::MAX, |wanted| wanted.saturating_add(self.offset));
         let skips = self.locks.iter().any(|(lock, _)| lock.policy == LockPolicy::SkipLocked);
-        let mut fetch = self.wanted.map(|_| total.saturating_add(if skips { SKIPPED_FIRST } else { 0 }));
+        let mut fetches = if skips { &SKIPPED[..] } else { &[0] }.iter().map(|more| total.saturating_add(*more));
+        let mut fetch = self.wanted.and(fetches.next());
         // How many rows the plan gives is one more parameter, so that it is planned once.
         let limited = if self.is_limited { limited(plan, parameters.len()) } else { plan.clone() };
         for _ in 0..ATTEMPTS_MAX {
@@ -229,7 +230,7 @@ impl<'a> Locking<'a> {
             }
             // The rows that the plan was allowed to give were not enough: others may be free.
             if pass.count < total && fetch == Some(pass.seen) {
-                fetch = None;
+                fetch = fetches.next();
                 continue;
             }
             return Ok(without_first(pass.batches, self.offset));

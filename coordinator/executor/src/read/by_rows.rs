@@ -165,7 +165,7 @@ impl<'a> ByRows<'a> {
                 || tally::wants_plan(self.prepared.tally_id()),
             is_trial: self.wanted == Wanted::Trial,
         };
-        let outcome = self.plans.run(&execution, &session.coordinator.planner.sizes).await?;
+        let outcome = self.plans.run(&execution, &session.coordinator.planner.statistics.sizes).await?;
         if let Outcome::Done(_, Some(lines)) = &outcome {
             tally::offer_plan(self.prepared.tally_id(), || lines.clone());
         }

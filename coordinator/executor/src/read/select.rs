@@ -9,11 +9,11 @@ use common::datum::Datum;
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
 use common::sqlstate::SqlState;
-use common::types::SqlType;
+use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
 use functions::effects::plan_has_part;
 use futures::{StreamExt, TryStreamExt, stream};
-use query::context::StatementContext;
+use query::context::{JoinSettings, StatementContext};
 use query::planner::{has_keyed_join, is_cacheable};
 use rpc::worker_api::{ReadAt, Reading};
 use schema::schema_view::SchemaView;
@@ -42,6 +42,9 @@ pub(crate) async fn execute(
     {
         return Ok(result(Rows::Values(vec![row])));
     }
+    if let Some(value) = asked(session, prepared, &bound.plan, parameters).await? {
+        return Ok(result(Rows::Values(vec![vec![value]])));
+    }
     let plan = with_transition_tables(session, &bound.plan)?;
     let mut by_rows = ByRows::of(session, prepared, &plan, (&prepared.bound.parameters, parameters), wanted);
     let mut avoided = Vec::new();
@@ -52,6 +55,21 @@ pub(crate) async fn execute(
         }
     }
     Ok(result(Box::pin(in_context(session, prepared, (bound, parameters), by_rows, avoided)).await?))
+}
+
+/// The value of a query that only calls a function that waits, with parameters as its arguments. A plan would cost more than most such calls, and
+/// would print the values into its columns' names.
+async fn asked(session: &SessionState, prepared: &Prepared, plan: &LogicalPlan, parameters: &[Datum]) -> Result<Option<Datum>, Report> {
+    let Some([only]) = routine_calls::expression::only_row(plan) else { return Ok(None) };
+    let Expr::ScalarFunction(call) = (if let Expr::Alias(alias) = only { alias.expr.as_ref() } else { only }) else { return Ok(None) };
+    let Some((name, result)) = functions::resolve::registry::asking_function(&call.func) else { return Ok(None) };
+    let value = |arg: &Expr| {
+        let Expr::Placeholder(placeholder) = arg else { return None };
+        parameters.get(placeholder.id.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1)?).filter(|value| !value.is_null()).cloned()
+    };
+    let Some(args) = call.args.iter().map(value).collect::<Option<Vec<_>>>().filter(|args| !args.is_empty()) else { return Ok(None) };
+    let answer = session.catalog_lookup(&prepared.view).ask(name, &args).await?;
+    Ok(Some(if answer.is_null() && result.scalar == Scalar::Void { Datum::VOID } else { answer }))
 }
 
 /// Runs a query with all that a statement's context has.
@@ -127,7 +145,7 @@ fn context_at(session: &SessionState, view: &Arc<SchemaView>, snapshot: Option<A
         freshness: session.settings.index_freshness(session.last_commit),
         lookup: Some(session.catalog_lookup(view)),
         avoided_indexes: Vec::new(),
-        merges_joins: !session.settings.planning().hash_joins,
+        joins: session.settings.planning().joins(),
     })
 }
 
@@ -201,7 +219,7 @@ async fn run_optimised(
     let batches: ResultStream = Box::pin(planner.execute(physical, context)?.inspect(move |_| _ = &kept));
     match calls {
         Some(calls) => routine_calls::serve(session, batches, calls).await,
-        None if !context.merges_joins && has_keyed_join(&plan) => {
+        None if !context.joins.merges && has_keyed_join(&plan) => {
             Ok(or_merging(batches, Arc::clone(&coordinator), plan, Arc::clone(context)))
         }
         None => Ok(batches),
@@ -215,7 +233,10 @@ fn or_merging(mut batches: ResultStream, coordinator: Arc<Coordinator>, plan: Lo
         match batches.next().await {
             Some(Err(error)) if error.sqlstate == SqlState::OUT_OF_MEMORY && !plan_has_part(&plan, is_volatile) => {
                 drop(batches);
-                let context = Arc::new(StatementContext { merges_joins: true, ..StatementContext::clone(&context) });
+                let context = Arc::new(StatementContext {
+                    joins: JoinSettings { merges: true, ..context.joins },
+                    ..StatementContext::clone(&context)
+                });
                 let physical = coordinator.planner.physical(&plan, &context).await?;
                 Ok::<_, Report>(coordinator.planner.execute(physical, &context)?.inspect(move |_| _ = &context).boxed())
             }

@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use types::format_settings::FormatSettings;
 
 use arrow::record_batch::RecordBatch;
 use common::ids::Oid;
@@ -60,9 +61,11 @@ impl Entry {
     /// Whether the rows are those that a statement would compute. Definitions are written for its search path and in its formats.
     fn serves(&self, relation: Oid, reading: &Reading<'_>) -> bool {
         let (own, other) = (&self.settings, &reading.system.settings);
+        let timeless = |settings: &SessionSettings| FormatSettings { transaction_micros: 0, ..settings.format };
         (self.relation, self.stamp) == (relation, reading.catalog.stamp())
             && self.binding_key == *reading.system.parameters.binding_key()
-            && (own.role, &own.session_user, &own.database, own.format) == (other.role, &other.session_user, &other.database, other.format)
+            && (own.role, &own.session_user, &own.database, timeless(own))
+                == (other.role, &other.session_user, &other.database, timeless(other))
             && (&own.search_path, &own.barred_schemas, &own.new_labels) == (&other.search_path, &other.barred_schemas, &other.new_labels)
             && own.temporary_schema == other.temporary_schema
             && (own.temporary_schema.is_none() || own.backend_pid == other.backend_pid)
@@ -79,7 +82,7 @@ pub(super) fn is_kept(relation: &SystemRelation) -> bool {
 }
 
 /// All rows and columns of a relation that [`is_kept`].
-pub(super) fn rows(relation: Oid, reading: &Reading<'_>, compute: impl FnOnce() -> Result<RecordBatch>) -> Result<RecordBatch> {
+pub(crate) fn rows(relation: Oid, reading: &Reading<'_>, compute: impl FnOnce() -> Result<RecordBatch>) -> Result<RecordBatch> {
     {
         let mut kept = KEPT.lock();
         if let Some(entry) = kept.iter().position(|entry| entry.serves(relation, reading)).and_then(|at| kept.remove(at)) {

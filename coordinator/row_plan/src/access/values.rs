@@ -5,7 +5,6 @@ use std::borrow::Cow;
 use common::datum::Datum;
 use common::numeric::Numeric;
 use common::types::{Scalar, SqlType};
-use partition::key::{KeyColumn, KeySchema};
 use types::datetime::calendar::DAY;
 use types::datetime::{date_to_timestamp, is_finite_timestamp, timestamp_to_date, timestamptz_to_timestamp};
 use types::format_settings::TimeZone;
@@ -35,8 +34,8 @@ pub(crate) fn fit(value: &Datum, ty: SqlType) -> Option<Fit<'_>> {
         Datum::Int4(number) if ty.scalar == Scalar::Numeric => exactly(Datum::Numeric(Numeric::from_unscaled((*number).into(), 0))),
         Datum::Int8(number) if ty.scalar == Scalar::Numeric => exactly(Datum::Numeric(Numeric::from_unscaled((*number).into(), 0))),
         Datum::Numeric(number) if is_integer => numeric(number, ty)?,
-        Datum::Bytea(key) if is_integer => numeric(&of_key(key)?, ty)?,
-        Datum::Bytea(key) if ty.scalar == Scalar::Numeric => exactly(Datum::Numeric(of_key(key)?)),
+        Datum::Bytea(key) if is_integer => numeric(&query::explain::numeric_of_key(key)?, ty)?,
+        Datum::Bytea(key) if ty.scalar == Scalar::Numeric => exactly(Datum::Numeric(query::explain::numeric_of_key(key)?)),
         Datum::Float8(number) if is_integer => double(*number, ty)?,
         Datum::Float8(number) if ty.scalar == Scalar::Float4 => real(*number),
         Datum::Timestamp(micros) if ty.scalar == Scalar::Date => day(*micros)?,
@@ -70,19 +69,6 @@ fn numeric(number: &Numeric, ty: SqlType) -> Option<Fit<'static>> {
         None if *number < Numeric::zero() => Fit::BelowAll,
         None => Fit::AboveAll,
     })
-}
-
-/// The numeric whose comparison key this is, which is its form in a stored key too.
-pub(crate) fn of_key(key: &[u8]) -> Option<Numeric> {
-    let column = KeyColumn::ascending(Scalar::Numeric.into());
-    let mut marked = Vec::with_capacity(key.len() + 1);
-    column.encode(&Datum::Numeric(Numeric::zero()), &mut marked).ok()?;
-    marked.truncate(1);
-    marked.extend_from_slice(key);
-    match (KeySchema { columns: vec![column], hash_columns: 0, hash_buckets: 1, salts: Vec::new() }).decode(&marked).0.pop()? {
-        Datum::Numeric(number) => Some(number),
-        _ => None,
-    }
 }
 
 #[allow(clippy::cast_possible_truncation, clippy::float_cmp, reason = "the number is whole, and saturates beyond all integer types")]

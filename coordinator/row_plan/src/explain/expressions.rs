@@ -3,7 +3,7 @@
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, Operator};
 use functions::resolve::constant;
 use functions::{DescribedCall, described_call};
-use query::explain::{literal, name};
+use query::explain::{infix, is_transparent, literal, name, numeric_of_key};
 use types::format_settings::FormatSettings;
 use types::format_settings::TimeZone;
 use types::value::text_output::to_text;
@@ -17,39 +17,13 @@ pub(super) struct Writer<'a> {
     pub(super) zone: TimeZone,
 }
 
-fn is_operator(name: &str) -> bool {
-    !name.starts_with(|first: char| first.is_alphabetic() || first == '_')
-}
-
 /// The value that a call stands for in a comparison.
 fn unwrapped(expr: &Expr) -> &Expr {
     match (expr, described_call(expr)) {
         (Expr::Cast(cast), _) => unwrapped(&cast.expr),
-        (_, Some(DescribedCall { name, args: [value, ..], .. }))
-            if name.ends_with("_key")
-                || matches!(
-                    name,
-                    "numeric_bytes" | "decimal_widen" | "midnight" | "midnight_in_zone" | "assign" | "assign_by_settings"
-                ) =>
-        {
-            unwrapped(value)
-        }
+        (_, Some(DescribedCall { name, args: [value, ..], .. })) if is_transparent(name) => unwrapped(value),
         _ => expr,
     }
-}
-
-/// The symbol of a call that is written between its operands.
-fn infix(name: &str) -> Option<&str> {
-    Some(match name.strip_prefix("decimal_").or_else(|| name.strip_prefix("exact_")).unwrap_or(name) {
-        "add" => "+",
-        "subtract" => "-",
-        "multiply" => "*",
-        "remainder" => "%",
-        "~~" | "like_rows" => "LIKE",
-        "!~~" => "NOT LIKE",
-        symbol if is_operator(symbol) => symbol,
-        _ => return None,
-    })
 }
 
 impl Writer<'_> {
@@ -116,9 +90,8 @@ impl Writer<'_> {
     /// One side of a comparison. A numeric constant may have become its key.
     fn compared(&self, side: &Expr, other: &Expr) -> String {
         let key = side.as_literal().filter(|_| described_call(other).is_some_and(|call| call.name == "numeric_key"));
-        let number = key.and_then(|key| {
-            if let datafusion::common::ScalarValue::Binary(Some(key)) = key { crate::access::values::of_key(key) } else { None }
-        });
+        let number =
+            key.and_then(|key| if let datafusion::common::ScalarValue::Binary(Some(key)) = key { numeric_of_key(key) } else { None });
         let is_compound = matches!(unwrapped(side), Expr::BinaryExpr(_) | Expr::InList(_) | Expr::Not(_) | Expr::Like(_));
         number.map_or_else(|| if is_compound { self.operand(side) } else { self.text(side) }, |number| number.to_string())
     }

@@ -217,7 +217,7 @@ impl<'a> Run<'a> {
         if !stored.is_empty() {
             let places: Vec<usize> = stored.iter().map(|slot| item.places[slot - item.first]).collect();
             let fields: Vec<Arc<Field>> = stored.iter().map(|slot| Arc::clone(self.plan.slots.field(*slot))).collect();
-            let mut builder = BatchBuilder::new(read.row_types.to_vec(), read.missing.to_vec(), &places, Arc::new(Schema::new(fields)));
+            let mut builder = BatchBuilder::new((&read.row_types, &read.missing), &places, Arc::new(Schema::new(fields)), hits.len());
             hits.iter().try_for_each(|hit| builder.append(&hit.value))?;
             columns.extend(stored.iter().copied().zip(builder.finish()?.into_parts().1));
         }

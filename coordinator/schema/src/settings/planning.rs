@@ -1,5 +1,7 @@
 //! The settings that choose among plans. None of them changes an answer.
 
+use query::context::JoinSettings;
+
 /// `partita.executor`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Executor {
@@ -18,10 +20,24 @@ pub struct Planning {
     pub index_scans: bool,
     pub index_only_scans: bool,
     pub hash_joins: bool,
+    reorders_joins: bool,
+    large_rows: u64,
 }
 
 impl Planning {
-    pub(super) const DEFAULT: Self = Self { executor: Executor::Auto, index_scans: true, index_only_scans: true, hash_joins: true };
+    pub(super) const DEFAULT: Self = Self {
+        executor: Executor::Auto,
+        index_scans: true,
+        index_only_scans: true,
+        hash_joins: true,
+        reorders_joins: true,
+        large_rows: 20_000,
+    };
+
+    /// Those for the joins of the batch executor.
+    pub fn joins(self) -> JoinSettings {
+        JoinSettings { merges: !self.hash_joins, reorders: self.reorders_joins, large_rows: self.large_rows }
+    }
 
     /// Takes the value of a setting; answers whether it is one of these.
     pub(super) fn set(&mut self, name: &str, value: &str) -> bool {
@@ -32,6 +48,8 @@ impl Planning {
             ("enable_indexscan", _) => self.index_scans = value == "on",
             ("enable_indexonlyscan", _) => self.index_only_scans = value == "on",
             ("enable_hashjoin", _) => self.hash_joins = value == "on",
+            ("join_collapse_limit", _) => self.reorders_joins = value != "1",
+            ("partita.large_join_rows", _) => self.large_rows = value.parse().unwrap_or(Self::DEFAULT.large_rows),
             _ => return false,
         }
         true

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use common::version::SERVER_VERSION;
+use common::SERVER_VERSION;
 
 use super::values::{print_integer, print_real};
 

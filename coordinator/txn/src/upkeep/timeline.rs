@@ -1,14 +1,14 @@
 //! Throughput and load over the last minutes. Each coordinator keeps its own throughput; the caretaker keeps the load of the cluster.
 
-use catalog::objects::Partitioning;
-use catalog::state::CatalogState;
-use partition::key::KeySchema;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use catalog::objects::Partitioning;
+use catalog::state::CatalogState;
 use parking_lot::Mutex;
+use partition::key::KeySchema;
 use rpc::statistics::{LoadCell, Throughput};
 use rpc::upkeep_api::LoadSample;
 use telemetry::latency::Latencies;
@@ -24,26 +24,9 @@ const KEPT_MICROS: i64 = 180 * PERIOD_MICROS;
 const RELATIONS_MAX: usize = 16;
 const CELLS: f64 = 32.0;
 
-/// The oldest first.
-#[derive(Debug, Default)]
-pub struct Timeline {
-    throughput: Mutex<VecDeque<Throughput>>,
-    load: Mutex<VecDeque<LoadCell>>,
-}
-
-impl Timeline {
-    pub(super) fn throughput(&self) -> Vec<Throughput> {
-        self.throughput.lock().iter().cloned().collect()
-    }
-
-    pub(super) fn load(&self) -> Vec<LoadCell> {
-        self.load.lock().iter().cloned().collect()
-    }
-}
-
 /// Adds an entry after each period, until `stop`.
 pub async fn keep(coordinator: Arc<Coordinator>, stop: CancellationToken) {
-    let Coordinator { timeline, counters, clock, .. } = &*coordinator;
+    let Coordinator { counters, clock, .. } = &*coordinator;
     let name: Arc<str> = coordinator.options.name.as_str().into();
     let (mut last, mut version) = ((Latencies::default(), 0, clock.monotonic()), coordinator.cache.current().schema_version());
     let entries = async {
@@ -58,14 +41,14 @@ pub async fn keep(coordinator: Arc<Coordinator>, stop: CancellationToken) {
             let (statements_per_s, errors_per_s) = (period.count() as f64 / seconds, errors as f64 / seconds);
             let (median, p99) = (period.quantile(0.5), period.quantile(0.99));
             let entry = Throughput { at, coordinator: Arc::clone(&name), statements_per_s, errors_per_s, median, p99 };
-            add(&timeline.throughput, [entry], |entry| (at - entry.at).abs() >= KEPT_MICROS);
+            add(&counters.throughput, [entry], |entry| (at - entry.at).abs() >= KEPT_MICROS);
             last = next;
             let mut cells = Vec::new();
             if coordinator.is_caretaker() {
                 let (load, ()) = tokio::join!(coordinator.load(), coordinator.take_scanned());
                 cells = busiest(&coordinator.cache.current(), &load, at);
             }
-            add(&timeline.load, cells, |cell| (at - cell.at).abs() >= KEPT_MICROS);
+            add(&counters.load, cells, |cell| (at - cell.at).abs() >= KEPT_MICROS);
             let state = coordinator.cache.current();
             if std::mem::replace(&mut version, state.schema_version()) != version {
                 counters.retain_uses(|table| state.table(table).is_some());

@@ -1,10 +1,10 @@
 //! Functions that tell a client where it is: version, database, user, search path, types of values, encodings.
 
+use common::SERVER_VERSION;
 use common::datum::Datum;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use common::version::SERVER_VERSION;
 use datafusion::logical_expr::Expr;
 use types::error::ValueError;
 use types::numeric::size_text;

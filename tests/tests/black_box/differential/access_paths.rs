@@ -13,14 +13,15 @@ use tests::postgres::Postgres;
 const QUERIES: u64 = 500;
 const SHOWN_MAX: usize = 10;
 
-const SETTINGS: [&str; 5] = [
+const SETTINGS: [&str; 6] = [
     "SET partita.executor = auto",
     "SET partita.executor = row",
     "SET partita.executor = batch",
+    "SET partita.executor = batch; SET partita.large_join_rows = 0",
     "SET partita.executor = row; SET enable_indexonlyscan = off; SET enable_hashjoin = off",
     "SET partita.executor = row; SET enable_indexscan = off",
 ];
-const RESET: &str = "RESET enable_indexonlyscan; RESET enable_hashjoin; RESET enable_indexscan";
+const RESET: &str = "RESET enable_indexonlyscan; RESET enable_hashjoin; RESET enable_indexscan; RESET partita.large_join_rows";
 
 const COLUMNS: &str = "id int, g smallint NOT NULL, a int, b bigint, n numeric(6,2), m numeric, f float8, r real, s text, c char(4), d date, \
                        at timestamp, tz timestamptz, done bool";

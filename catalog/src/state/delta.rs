@@ -108,7 +108,7 @@ fn applied(old: &Contents, delta: &Delta) -> Result<Contents, CatalogError> {
     apply_entries(&mut contents, &delta.entries).map(|()| contents)
 }
 
-pub(crate) fn apply_entries(contents: &mut Contents, entries: &[Entry]) -> Result<(), CatalogError> {
+pub(super) fn apply_entries(contents: &mut Contents, entries: &[Entry]) -> Result<(), CatalogError> {
     let unreadable = |entry: &Entry, message| CatalogError::Storage { path: entry.key.clone(), message };
     entries.iter().try_for_each(|entry| apply_entry(contents, entry).map_err(|message| unreadable(entry, message)))
 }

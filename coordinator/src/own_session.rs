@@ -1,0 +1,42 @@
+//! Sessions of the server's own, for background work that changes the schema. `pg_stat_activity` shows them, and `pg_terminate_backend` ends their work.
+
+use std::sync::Arc;
+
+use common::error::Report;
+use common::sqlstate::SqlState;
+use schema::settings::Settings;
+use tokio_util::sync::CancellationToken;
+use txn::coordinator::Coordinator;
+
+use crate::dispatcher::Dispatcher;
+use crate::session::Session;
+
+const USER: &str = "postgres";
+
+/// Ends such a session when it is dropped.
+pub(crate) struct OwnSession<'a> {
+    coordinator: &'a Coordinator,
+    pid: i32,
+    ended: CancellationToken,
+}
+
+impl<'a> OwnSession<'a> {
+    pub(crate) async fn open(dispatcher: &'a Arc<Dispatcher>, database: &str, application: &str) -> Result<(Self, Session), Report> {
+        let coordinator = &dispatcher.coordinator;
+        let pid = coordinator.next_pid().await?;
+        let connected = coordinator.connect(pid, USER.to_owned(), database.to_owned(), application.to_owned(), Default::default())?;
+        let own = Self { coordinator, pid, ended: connected.statement.lock().clone() };
+        Ok((own, Session::new(dispatcher, connected, Settings::new(USER, database))))
+    }
+
+    pub(crate) async fn run(&self, work: impl Future<Output = Result<(), Report>>) -> Result<(), Report> {
+        let done = self.ended.run_until_cancelled(work).await;
+        done.unwrap_or_else(|| Err(Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request")))
+    }
+}
+
+impl Drop for OwnSession<'_> {
+    fn drop(&mut self) {
+        self.coordinator.disconnect(self.pid);
+    }
+}
