@@ -12,6 +12,7 @@
 use std::sync::Arc;
 
 use arrow::compute::SortOptions;
+use arrow::datatypes::Schema;
 use common::ids::GroupId;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{JoinSide, JoinType};
@@ -137,12 +138,12 @@ fn with_copy(join: &HashJoinExec, large: &ScatterExec, (copy, copied): (Plan, Ve
 /// The same join by merging. At the coordinator, DataFusion adds the sorts.
 fn merged(join: &HashJoinExec, left: Plan, right: Plan) -> Result<Plan> {
     let (on, order) = (join.on().to_vec(), vec![SortOptions::default(); join.on().len()]);
-    let filter = join.filter().map(with_left_first).transpose()?;
+    let filter = join.filter().map(for_merging).transpose()?;
     Ok(Arc::new(SortMergeJoinExec::try_new(left, right, on, filter, *join.join_type(), order, join.null_equality())?))
 }
 
-/// A merge join gives its condition the columns of the left side first, in whatever order it has asked for them.
-fn with_left_first(filter: &JoinFilter) -> Result<JoinFilter> {
+/// A merge join gives its condition the columns of the left side first, in whatever order it has asked for them, and NULLs for rows without a partner.
+fn for_merging(filter: &JoinFilter) -> Result<JoinFilter> {
     let mut order: Vec<usize> = (0..filter.column_indices().len()).collect();
     order.sort_by_key(|at| filter.column_indices()[*at].side != JoinSide::Left);
     let moved = Arc::clone(filter.expression()).transform_up(|expr| {
@@ -153,7 +154,8 @@ fn with_left_first(filter: &JoinFilter) -> Result<JoinFilter> {
             .map_or_else(|| Transformed::no(Arc::clone(&expr)), |column| Transformed::yes(Arc::new(column) as _)))
     })?;
     let columns = order.iter().map(|at| filter.column_indices()[*at].clone()).collect();
-    Ok(JoinFilter::new(moved.data, columns, Arc::new(filter.schema().project(&order)?)))
+    let fields: Vec<_> = order.iter().map(|at| filter.schema().field(*at).clone().with_nullable(true)).collect();
+    Ok(JoinFilter::new(moved.data, columns, Arc::new(Schema::new(fields))))
 }
 
 fn sorted(plan: Plan, keys: impl Iterator<Item = Arc<dyn PhysicalExpr>>) -> Plan {
