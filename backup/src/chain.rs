@@ -15,7 +15,7 @@ const READS_MAX: usize = 16;
 
 /// Microseconds since 1970 UTC of a time with its offset, as PostgreSQL or RFC 3339 writes it.
 pub fn parse_moment(text: &str) -> std::result::Result<i64, String> {
-    let plain = text.trim().replacen('T', " ", 1).replace(" UTC", "Z");
+    let plain = text.trim().replace(" UTC", "Z").replacen('T', " ", 1);
     let parsed = ["%F %T%.f%#z", "%F %T%.f %#z", "%F %R%#z"].into_iter().find_map(|format| DateTime::parse_from_str(&plain, format).ok());
     parsed.map(|time| time.timestamp_micros()).ok_or_else(|| "expected a time with its offset, as in \"2031-05-04 17:30:00+02\"".to_owned())
 }

@@ -223,7 +223,7 @@ mod tests {
         drop(claimed);
         DataDirectory::claim(&path, Kind::Start).unwrap();
         let told = DataDirectory::claim(&path, Kind::Worker).unwrap_err().to_string();
-        assert!(told.ends_with("says \"partita start 4\", not \"partita worker 4\""), "{told}");
+        assert!(told.ends_with("says \"partita start 5\", not \"partita worker 5\""), "{told}");
     }
 
     #[test]
@@ -232,7 +232,7 @@ mod tests {
         std::fs::set_permissions(root.path(), Permissions::from_mode(0o755)).unwrap();
         std::fs::write(root.path().join(MARK), "partita worker 1\n").unwrap();
         let claimed = DataDirectory::claim(root.path(), Kind::Worker).unwrap();
-        assert_eq!(std::fs::read_to_string(root.path().join(MARK)).unwrap(), "partita worker 4\ncomplete\n");
+        assert_eq!(std::fs::read_to_string(root.path().join(MARK)).unwrap(), "partita worker 5\ncomplete\n");
         assert_eq!(root.path().metadata().unwrap().permissions().mode() & 0o777, 0o700);
         assert!(matches!(claimed.require(&claimed.part("worker")), Err(ServerError::PartMissing { .. })));
     }

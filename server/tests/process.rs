@@ -140,7 +140,7 @@ fn a_data_directory_that_cannot_be_used_is_told() {
     assert_eq!(with(&data), format!("partita: data directory {} is in use by another process", text(&data)));
     running.stop("-TERM");
     let told = refused(&["catalog", "--data", text(&data), "--rpc", "127.0.0.1:0"]);
-    assert!(told.contains("says \"partita start 4\", not \"partita catalog 4\""), "{told}");
+    assert!(told.contains("says \"partita start 5\", not \"partita catalog 5\""), "{told}");
 
     let foreign = root.path().join("foreign");
     std::fs::create_dir(&foreign).unwrap();

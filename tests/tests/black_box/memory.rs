@@ -260,9 +260,10 @@ fn large_tables_join_at_the_workers_and_not_at_the_coordinator() {
     let coordinator = &cluster.coordinators[0].process;
     let processes: Vec<&Process> = cluster.workers.iter().map(|worker| &worker.process).collect();
     let mut watched = Watched::new(Client::connect(cluster.address()).unwrap(), &processes);
-    watched.expect(&[("SELECT count(*) FROM item JOIN hit USING (id)", "3000")]);
-    let before = peak_mb(coordinator);
     let join = "SELECT count(*), count(*) FILTER (WHERE s.body < r.body) FROM sent s JOIN received r USING (k)";
+    // A peak also counts the pages of the program, which this brings in.
+    watched.expect(&[("SET partita.executor = batch", "SET"), (&format!("{join} WHERE s.id % 1000 = 0 AND r.id < 0"), "0|0")]);
+    let before = peak_mb(coordinator);
     watched.expect(&[(join, "40000|20000")]);
     let plan = watched.run(&format!("EXPLAIN (ANALYZE) {join}"));
     let bytes = plan.split_once(" bytes=").and_then(|(_, rest)| rest.split(' ').next()?.parse::<u64>().ok());

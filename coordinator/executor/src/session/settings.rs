@@ -98,7 +98,7 @@ impl SessionState {
             "transaction_isolation" => Ok(modes.isolation.name().to_owned()),
             "transaction_read_only" => on_off(modes.read_only),
             "transaction_deferrable" => on_off(modes.deferrable),
-            own if own.starts_with("partita.") => self.shown_settings().show(name),
+            own if own.starts_with("partita.") || own == "log_min_duration_statement" => self.shown_settings().show(name),
             _ => self.settings.show(name),
         }
     }

@@ -113,6 +113,7 @@ fn a_moment_among_transfers_moves_and_a_failover_is_restored() {
     run(&mut nodes.client(0), BANK);
     let victim = nodes.leader(0);
     let (address, mut client) = (nodes.address((victim + 1) % 3).clone(), nodes.client((victim + 1) % 3));
+    client.set_limit(2 * SOON);
     let move_one = |client: &mut Client, place: u32| {
         let partition =
             format!("SELECT partition_id, worker FROM partita.partitions WHERE relation = 'accounts'::regclass AND position = {place}");

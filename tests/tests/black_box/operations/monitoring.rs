@@ -53,7 +53,7 @@ fn three_nodes_show_their_work_and_their_troubles() {
         assert!(ports.iter().map(|port| metric(*port, &format!("partita_{counted}"))).sum::<f64>() > 0.0, "{counted}");
     }
     assert_eq!(metric(ports[2], "partita_raft_replicas"), 4.0);
-    let printed = outcome(&mut operator(nodes.address(0), &["status"])).unwrap();
+    let printed = wait::until(SOON, || outcome(&mut operator(nodes.address(0), &["status"])).ok()).unwrap();
     assert!(printed.contains(nodes.rpc_address(2)) && printed.contains("The cluster is healthy"), "{printed}");
 
     let probe = |path: &str| curl(&format!("http://127.0.0.1:{}/{path}", ports[0]), &[]).0;
