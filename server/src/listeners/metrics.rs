@@ -81,6 +81,10 @@ pub(super) async fn text(parts: Option<&Parts>, data: Option<&Path>) -> String {
     }
     if let Some(coordinator) = parts.and_then(|parts| parts.coordinator.as_ref()) {
         gauges.0.register_collector(Box::new(Statements(coordinator.counters.by_route())));
+        // A counter that appears with its first event shows no increase for it.
+        for kind in ["serialization", "deadlock", "lock"] {
+            drop(telemetry::metrics::METRICS.conflicts.get_or_create(&[("kind", kind.to_owned())]));
+        }
         gauges.one("connections", "Sessions of this coordinator", coordinator.connected().len() as f64);
         gauges.one("connections_max", "Their limit", coordinator.options.connections_max as f64);
         let kinds = pg_catalog::problem_kinds(coordinator).await;
