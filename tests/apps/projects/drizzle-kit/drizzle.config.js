@@ -1,0 +1,1 @@
+module.exports = { dialect: "postgresql", schema: "./schema.mjs", out: "./migrations", dbCredentials: { url: process.env.DATABASE_URL } };
