@@ -9,6 +9,7 @@ import signal
 import socket
 import subprocess
 import tempfile
+import textwrap
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -64,7 +65,7 @@ def run(command: Command, *, folder: Path | None = None, variables: Variables | 
         code = process.finish(seconds_max)
         if code != 0:
             ending = f"did not end within {seconds_max} s" if code is None else f"ended with code {code}"
-            raise Failure(f"{' '.join(map(str, command))[:TAIL_COLUMNS]} {ending}:\n{tail(process.output())}")
+            raise Failure(f"{textwrap.shorten(' '.join(map(str, command)), TAIL_COLUMNS)} {ending}:\n{tail(process.output())}")
         return process.output()
 
 

@@ -1,5 +1,6 @@
 """drizzle-kit: generated migrations are applied, drizzle-orm uses the tables, a change is pushed, and the schema is introspected."""
 
+from processes import Failure
 from programs.program import NodeProgram, expect, expect_text
 
 
@@ -11,7 +12,13 @@ class DrizzleKit(NodeProgram):
         self.run("drizzle-kit", "generate")
 
     def migrate(self) -> None:
-        self.run("drizzle-kit", "migrate")
+        try:
+            self.run("drizzle-kit", "migrate")
+        except Failure:
+            # drizzle-kit does not print the server's error. The same statements fail in psql, which does.
+            (migration,) = (self.folder / "migrations").glob("*.sql")
+            self.database.sql(migration.read_text())
+            raise
         expect("applied migrations", self.database.sql("SELECT count(*) FROM drizzle.__drizzle_migrations"), ["1"])
 
     def work(self) -> None:

@@ -55,7 +55,8 @@ COMPLETIONS = {
 
 def output_of(text: str) -> str:
     lines = []
-    for title, rows, headers, status, *_ in executor.run(text, special):
+    for title, rows, headers, status, statement, is_ok, _ in executor.run(text, special):
+        assert is_ok, f"{statement}: {status}"
         lines += format_output(title, rows, headers, status, OutputSettings(table_format="psql", dcmlfmt="", floatfmt=""))
     return "\n".join(lines)
 
