@@ -22,6 +22,11 @@ const GRACE: Duration = Duration::from_millis(30);
 const ATTEMPTS_MAX: u32 = 32;
 /// Before a replica that has just failed a call gets it again; this much longer with each attempt.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
+/// A call that fails within this time may have met a connection that the other end had closed before, as it does after a pause of this
+/// process. A node that has fallen silent takes longer.
+const CLOSED_WITHIN: Duration = Duration::from_secs(2);
+/// How often such a call is sent again to a group that is not replicated.
+const RECONNECTS_MAX: u32 = 2;
 
 /// What a call does, and so whether it may be sent again after its answer was lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -77,7 +82,7 @@ impl Leaders {
         effect: Effect,
         attempt: impl Fn(Arc<Target>) -> F,
     ) -> Result<T, Failure> {
-        let mut history = History::default();
+        let (began, mut history) = (Instant::now(), History::default());
         let mut target = match self.trusted_leader() {
             Some(leader) => leader,
             None => Box::pin(self.find_leader(Instant::now())).await.map_err(Failure::NoLeader)?,
@@ -86,10 +91,20 @@ impl Leaders {
             target = match self.watched(&target, attempt(Arc::clone(&target))).await {
                 Ok(answer) => return Ok(answer),
                 Err(Failure::NoLeader(error)) if effect != Effect::None => return Err(Failure::NoLeader(in_doubt(error))),
+                Err(Failure::Attempt(error)) if effect == Effect::None && self.may_reconnect(began, &history, &error) => {
+                    history.count += 1;
+                    target
+                }
                 Err(Failure::Attempt(error)) => Box::pin(self.next_target(effect, &mut history, target, error)).await?,
                 Err(failure) => return Err(failure),
             };
         }
+    }
+
+    /// Whether a call without effect is sent again to the only replica, over a new connection.
+    fn may_reconnect(&self, began: Instant, history: &History, error: &Report) -> bool {
+        let is_closed = is_lost_answer(error) && error.sqlstate == SqlState::CONNECTION_FAILURE && began.elapsed() < CLOSED_WITHIN;
+        is_closed && !self.is_replicated() && history.count < RECONNECTS_MAX
     }
 
     /// The replica that gets a call which another one has failed.

@@ -171,12 +171,21 @@ async fn a_commit_is_not_sent_to_a_leader_that_is_known_to_be_silent() {
 #[test]
 fn a_group_that_is_not_replicated_fails_at_once() {
     // There is no runtime, so nothing can wait.
-    for (fate, expected) in [(Unreachable, "not done"), (Lost, "in doubt")] {
-        for kind in ["read", "write", "commit"] {
+    for (fate, kinds, expected) in [(Unreachable, "read write commit", "not done"), (Lost, "write commit", "in doubt")] {
+        for kind in kinds.split(' ') {
             let script = Script::new(&[(fate, A)]);
             assert_eq!(verdict(&script.group("a").0.call(call_of(kind)).now_or_never().unwrap()), expected);
             assert_eq!(script.called(), "a");
         }
+    }
+}
+
+#[test]
+fn a_read_that_meets_a_closed_connection_to_the_only_replica_is_sent_again() {
+    for (losses, called, expected) in [(1, "aa", "done"), (10, "aaa", "in doubt")] {
+        let script = Script::new(&vec![(Lost, A); losses]);
+        assert_eq!(verdict(&script.group("a").0.call(call_of("read")).now_or_never().unwrap()), expected);
+        assert_eq!(script.called(), called);
     }
 }
 
