@@ -111,7 +111,12 @@ impl Stamps<'_> {
         }
         if self.writes {
             let referenced = table.foreign_keys.iter().map(|key| &key.referenced);
-            referenced.chain(contents.tables.keys_of(Term::references(oid))).for_each(|other| self.add(contents.tables.stamp(other)));
+            referenced.for_each(|other| self.add(contents.tables.stamp(other)));
+            // The keys to a partitioned table are keys to its partitions.
+            let whole = |table: &Oid| contents.tables.get(table).filter(|table| table.partition_bound.is_some())?.parents.first().copied();
+            for named in std::iter::successors(Some(oid), whole) {
+                contents.tables.keys_of(Term::references(named)).for_each(|other| self.add(contents.tables.stamp(other)));
+            }
         }
     }
 

@@ -293,6 +293,13 @@ impl CatalogState {
         self.contents.tables.find(Term::references(table))
     }
 
+    /// The tables with foreign keys to a table or to a partitioned table that it is in, each with the table that it names.
+    pub fn referencing_rows_of(&self, table: &Table) -> Vec<(Oid, &Arc<Table>)> {
+        let whole = |table: &Table| table.parents.first().filter(|_| table.partition_bound.is_some()).and_then(|whole| self.table(*whole));
+        let above = std::iter::successors(whole(table), |table| whole(table)).map(|table| table.oid);
+        std::iter::once(table.oid).chain(above).flat_map(|oid| self.referencing(oid).map(move |child| (oid, child))).collect()
+    }
+
     /// The tables that inherit from a table, by oid.
     pub fn children(&self, table: Oid) -> impl DoubleEndedIterator<Item = &Arc<Table>> {
         self.contents.tables.find(Term::parent(table))

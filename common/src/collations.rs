@@ -99,3 +99,8 @@ pub fn of_names() -> Collation {
     static C: LazyLock<Collation> = LazyLock::new(|| BUILT_IN.all[1]);
     *C
 }
+
+/// A citext as it is compared, and as keys store it.
+pub fn folded(text: &str) -> String {
+    if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(|c| c.to_lowercase().next().unwrap_or(c)).collect() }
+}

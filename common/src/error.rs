@@ -82,6 +82,28 @@ pub struct Report {
     pub retryable: bool,
     /// Of a notice whose code does not tell it.
     pub severity: Option<Severity>,
+    /// The function of PostgreSQL that reports the same, where drivers and applications recognise a report by this field.
+    #[serde(skip)]
+    pub routine: Option<Routine>,
+}
+
+/// See [`Report::routine`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Routine {
+    /// A prepared statement must be prepared again.
+    RevalidateCachedQuery,
+    /// RAISE in PL/pgSQL.
+    Raise,
+}
+
+impl Routine {
+    /// As the protocol has it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::RevalidateCachedQuery => "RevalidateCachedQuery",
+            Self::Raise => "exec_stmt_raise",
+        }
+    }
 }
 
 impl Report {
@@ -102,6 +124,7 @@ impl Report {
             context: None,
             retryable: false,
             severity: None,
+            routine: None,
         }
     }
 

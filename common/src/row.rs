@@ -22,6 +22,9 @@
 //!
 //! A row may have fewer columns than its table: columns that were added later and are missing here read as the table's
 //! "missing value" for them, which the caller supplies.
+//!
+//! A *stamped* row has the format version 2, and ends with its `xmin` in 4 bytes, little-endian. Other rows derive `xmin` from the timestamp of their commit,
+//! which a RETURNING list cannot know yet.
 
 use arrow::datatypes::DataType;
 use bytes::Bytes;
@@ -39,12 +42,36 @@ use crate::{byte_form, object_name};
 pub const ROW_KEY: &str = "\u{1}row_key";
 /// The hidden column with a row's version.
 pub const ROW_VERSION: &str = "\u{1}row_version";
+/// The hidden column with a row's [`xmin`].
+pub const ROW_XMIN: &str = "\u{1}row_xmin";
 
 /// The hidden column with the oid of the table or system view that a row is from.
 pub const TABLE_OID: &str = "tableoid";
 
 /// The version of the format that is written.
 pub const VERSION: u8 = 1;
+const STAMPED_VERSION: u8 = 2;
+
+/// The numbers below it have meanings of their own.
+pub const FIRST_XMIN: u32 = 3;
+/// A prime that keeps the numbers within an `int4`, with which drivers compare them.
+const XMINS: u64 = 2_147_483_629;
+
+/// The `xmin` that stands for a timestamp.
+pub fn xmin_at(timestamp: u64) -> u32 {
+    (timestamp % XMINS) as u32 + FIRST_XMIN
+}
+
+/// The system column `xmin` of an encoded row that has this version.
+pub fn xmin(row: &[u8], version: u64) -> u32 {
+    row.last_chunk().filter(|_| row.first() == Some(&STAMPED_VERSION)).map_or_else(|| xmin_at(version), |stamp| u32::from_le_bytes(*stamp))
+}
+
+/// Stamps a row that [`encode_row`] has written.
+pub fn stamp(row: &mut Vec<u8>, xmin: u32) {
+    row[0] = STAMPED_VERSION;
+    row.extend_from_slice(&xmin.to_le_bytes());
+}
 
 /// What can be wrong with a stored row or with values that shall become one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -232,7 +259,7 @@ impl<'a> RowReader<'a> {
     /// Opens a stored row.
     pub fn new(row: &'a [u8]) -> Result<Self, RowError> {
         let (&[version, low, high], rest) = row.split_first_chunk::<3>().ok_or(RowError::Malformed("short header"))?;
-        if version != VERSION {
+        if !matches!(version, VERSION | STAMPED_VERSION) {
             return Err(RowError::Malformed("unknown version"));
         }
         let count = usize::from(u16::from_le_bytes([low, high]));
@@ -346,6 +373,7 @@ impl<'a> RowReader<'a> {
             | Scalar::Text
             | Scalar::Varchar
             | Scalar::Bpchar
+            | Scalar::Citext
             | Scalar::Name
             | Scalar::Char
             | Scalar::Json
@@ -444,6 +472,16 @@ pub fn decode_row(types: &[SqlType], missing: &[Datum], row: &[u8]) -> Result<Ve
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stamp_replaces_the_version_in_xmin_and_is_no_column() {
+        let (types, mut row) = ([Scalar::Int4.into(); 2], Vec::new());
+        encode_row(&types[..1], &[Datum::Int4(7)], &mut row).unwrap();
+        assert_ne!(xmin(&row, 10), xmin(&row, 11));
+        stamp(&mut row, 99);
+        assert_eq!((xmin(&row, 10), xmin(&row, 11)), (99, 99));
+        assert_eq!(decode_row(&types, &[], &row).unwrap(), [Datum::Int4(7), Datum::Null]);
+    }
 
     #[test]
     fn every_kind_of_value_comes_back() {

@@ -11,6 +11,9 @@
 //! | record, row types | Binary | see [`crate::composites`] |
 //! | timetz, inet, cidr, macaddr, macaddr8, pg_lsn, tid, xid8, ranges, multiranges | Binary | byte order is their order (but see [`crate::ranges`]); see the crate `types` |
 //! | point, lseg, box, path, polygon, line, circle; pg_snapshot | Binary | the wire form; without an order |
+//! | tsvector, tsquery, hstore | Binary | the wire form |
+//! | ltree, lquery, ltxtquery | Binary | canonical text |
+//! | citext | Utf8 | compared in lower case |
 //! | money | Int64 | hundredths |
 //! | bit, varbit | Utf8 | of 0 and 1 |
 //! | uuid | FixedSizeBinary(16) | |
@@ -117,6 +120,18 @@ pub enum Scalar {
     Money,
     /// Only in the type of an array whose elements are arrays; [`SqlType::element`] tells theirs.
     Array(Interned<InnerArrays>),
+    Tsvector,
+    Tsquery,
+    /// A text search configuration by its name.
+    Regconfig,
+    /// A text search dictionary by its name.
+    Regdictionary,
+    /// This and the following belong to extensions ([`crate::user_types::extensions`]).
+    Citext,
+    Hstore,
+    Ltree,
+    Lquery,
+    Ltxtquery,
 }
 
 /// The types of geometry.
@@ -148,6 +163,12 @@ macro_rules! byte_form {
             | $crate::types::Scalar::Xid8
             | $crate::types::Scalar::Snapshot
             | $crate::types::Scalar::TxidSnapshot
+            | $crate::types::Scalar::Tsvector
+            | $crate::types::Scalar::Tsquery
+            | $crate::types::Scalar::Hstore
+            | $crate::types::Scalar::Ltree
+            | $crate::types::Scalar::Lquery
+            | $crate::types::Scalar::Ltxtquery
     };
 }
 
@@ -164,6 +185,8 @@ macro_rules! object_name {
             | $crate::types::Scalar::Regoper
             | $crate::types::Scalar::Regoperator
             | $crate::types::Scalar::Regcollation
+            | $crate::types::Scalar::Regconfig
+            | $crate::types::Scalar::Regdictionary
     };
 }
 
@@ -269,6 +292,15 @@ pub const SCALARS: &[ScalarRow] = &[
     (Scalar::Snapshot, 5038, 5039, "pg_snapshot", "pg_snapshot", -1, 'U', false),
     (Scalar::TxidSnapshot, 2970, 2949, "txid_snapshot", "txid_snapshot", -1, 'U', false),
     (Scalar::Money, 790, 791, "money", "money", 8, 'N', false),
+    (Scalar::Tsvector, 3614, 3643, "tsvector", "tsvector", -1, 'U', false),
+    (Scalar::Tsquery, 3615, 3645, "tsquery", "tsquery", -1, 'U', false),
+    (Scalar::Regconfig, 3734, 3735, "regconfig", "regconfig", 4, 'N', false),
+    (Scalar::Regdictionary, 3769, 3770, "regdictionary", "regdictionary", 4, 'N', false),
+    (Scalar::Citext, 15001, 15002, "citext", "citext", -1, 'S', false),
+    (Scalar::Hstore, 15003, 15004, "hstore", "hstore", -1, 'U', false),
+    (Scalar::Ltree, 15005, 15006, "ltree", "ltree", -1, 'U', false),
+    (Scalar::Lquery, 15007, 15008, "lquery", "lquery", -1, 'U', false),
+    (Scalar::Ltxtquery, 15009, 15010, "ltxtquery", "ltxtquery", -1, 'U', false),
 ];
 
 impl Scalar {
@@ -521,6 +553,7 @@ impl SqlType {
             | Scalar::Text
             | Scalar::Varchar
             | Scalar::Bpchar
+            | Scalar::Citext
             | Scalar::Name
             | Scalar::Char
             | Scalar::Json

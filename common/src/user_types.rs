@@ -1,4 +1,7 @@
-//! The types and collations that users make, and how their names are found.
+//! The types, collations, [`extensions`] and [`text_search`] objects of a database, and how their names are found.
+
+pub mod extensions;
+pub mod text_search;
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -8,6 +11,8 @@ use imbl::OrdMap;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use self::extensions::{Extension, Extensions};
+use self::text_search::SearchObject;
 use crate::collations::Collation;
 use crate::composites::{RowType, relation_of_row_type};
 use crate::enums::EnumType;
@@ -213,6 +218,8 @@ pub struct UserTypes {
     /// The relations' row types by the relations' oids.
     relations: Directory<LazyType>,
     collations: Directory<Collation>,
+    extensions: Directory<Extension>,
+    text_search: Directory<Arc<SearchObject>>,
     log: Option<Arc<LookupLog>>,
 }
 
@@ -241,6 +248,31 @@ impl UserTypes {
     pub fn set_collation(&mut self, oid: Oid, new: Option<(&str, Collation)>) {
         let named = |(schema, value): (&str, Collation)| Named { schema: schema.to_owned(), name: value.definition().name.clone(), value };
         self.collations.set(oid, new.map(named));
+    }
+
+    /// The same for an extension.
+    pub fn set_extension(&mut self, oid: Oid, new: Option<(&str, Extension)>) {
+        self.extensions.set(oid, new.map(|(schema, value)| Named { schema: schema.to_owned(), name: value.name().to_owned(), value }));
+    }
+
+    /// The same for a text search configuration or dictionary.
+    pub fn set_search_object(&mut self, oid: Oid, new: Option<(&str, Arc<SearchObject>)>) {
+        self.text_search.set(oid, new.map(|(schema, value)| Named { schema: schema.to_owned(), name: value.name.clone(), value }));
+    }
+
+    /// The extensions that were created.
+    pub fn extensions(&self) -> Extensions {
+        self.extensions.values().copied().collect()
+    }
+
+    /// The schema that an extension was created in.
+    pub fn schema_of(&self, extension: Extension) -> Option<&str> {
+        self.extensions.by_oid.values().find(|named| named.value == extension).map(|named| named.schema.as_str())
+    }
+
+    /// The user-defined text search configurations and dictionaries, with the names of their schemas.
+    pub fn search_objects(&self) -> impl Iterator<Item = (&str, &Arc<SearchObject>)> {
+        self.text_search.by_oid.values().map(|named| (named.schema.as_str(), &named.value))
     }
 
     /// A copy that reports each lookup whose answer depends on relations.
@@ -340,5 +372,7 @@ impl PartialEq for UserTypes {
         self.types.by_oid.ptr_eq(&other.types.by_oid)
             && self.relations.by_oid.ptr_eq(&other.relations.by_oid)
             && self.collations.by_oid.ptr_eq(&other.collations.by_oid)
+            && self.extensions.by_oid.ptr_eq(&other.extensions.by_oid)
+            && self.text_search.by_oid.ptr_eq(&other.text_search.by_oid)
     }
 }

@@ -89,8 +89,6 @@ pub(crate) async fn execute(session: &mut SessionState, prepared: &Arc<Prepared>
         Statement::Copy { to: true, .. } => Ok(StatementResult::CopyOut(copy_out::begin(session, prepared, tree).await?)),
         Statement::Lock(lock) => lock_table::execute(session, prepared, lock).await,
         Statement::LISTEN { .. } | Statement::UNLISTEN { .. } | Statement::NOTIFY { .. } => notify(session, tree).await,
-        Statement::CreateExtension(create) => ddl::create_extension(session, create),
-        Statement::DropExtension(drop) => ddl::drop_extension(session, drop),
         other => Err(Report::unsupported(kind(other))),
     }
 }

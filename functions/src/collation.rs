@@ -102,7 +102,7 @@ impl Derivation {
 
 /// Whether values of a type have a collation.
 pub fn is_collatable(ty: SqlType) -> bool {
-    matches!(ty.scalar, Scalar::Text | Scalar::Varchar | Scalar::Bpchar | Scalar::Name | Scalar::Unknown)
+    matches!(ty.scalar, Scalar::Text | Scalar::Varchar | Scalar::Bpchar | Scalar::Citext | Scalar::Name | Scalar::Unknown)
 }
 
 /// `expr COLLATE collation`.

@@ -16,6 +16,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use common::user_types::UserTypes;
+use common::user_types::extensions::{Extension, Extensions};
 use datafusion::config::{ConfigEntry, ConfigExtension, ConfigOptions, ExtensionOptions};
 use datafusion::error::{DataFusionError, Result as DataFusionResult};
 use serde::{Deserialize, Serialize};
@@ -50,6 +51,10 @@ pub struct SessionSettings {
     pub trigger_depth: i32,
     /// `transform_null_equals`: whether `= NULL` means IS NULL.
     pub null_equals: bool,
+    /// The `xmin` that the statement [stamps](common::row::stamp) its rows with; only a coordinator knows it.
+    pub stamp: Option<u32>,
+    /// What is bound into the calls of text search and of pg_trgm.
+    pub search: SearchSettings,
     /// The types that users made; only a coordinator knows them.
     pub types: Arc<UserTypes>,
     /// Their functions, likewise.
@@ -58,6 +63,21 @@ pub struct SessionSettings {
     pub new_labels: Arc<[Oid]>,
     /// Those of the session, where these are for reading a definition ([`Self::for_definition`]).
     pub around: Option<Arc<SessionSettings>>,
+}
+
+/// See [`SessionSettings::search`].
+#[derive(Clone, Debug, PartialEq)]
+pub struct SearchSettings {
+    /// `default_text_search_config`; `None`: English.
+    pub configuration: Option<Arc<str>>,
+    /// `pg_trgm.similarity_threshold`, and the same for the similarity of words and their strict similarity.
+    pub thresholds: [f64; 3],
+}
+
+impl Default for SearchSettings {
+    fn default() -> Self {
+        Self { configuration: None, thresholds: [0.3, 0.6, 0.5] }
+    }
 }
 
 impl Default for SessionSettings {
@@ -77,6 +97,8 @@ impl Default for SessionSettings {
             backend_pid: 0,
             trigger_depth: 0,
             null_equals: false,
+            stamp: None,
+            search: SearchSettings::default(),
             types: Arc::default(),
             routines: Arc::default(),
             new_labels: Arc::default(),
@@ -141,6 +163,11 @@ impl SessionSettings {
         self.temporary_schema.as_deref().filter(|_| name == TEMPORARY_SCHEMA).unwrap_or(name)
     }
 
+    /// Whether an extension's objects may be qualified by this schema. In a stored definition any schema will do, since extensions can move.
+    pub fn is_schema_of(&self, schema: &str, extension: Extension) -> bool {
+        self.types.schema_of(extension).is_some_and(|own| own == schema || self.around.is_some())
+    }
+
     /// The settings for a fragment request.
     pub fn to_bytes(&self) -> Vec<u8> {
         let format = self.format;
@@ -202,6 +229,8 @@ impl SessionSettings {
             backend_pid: wire.backend_pid,
             trigger_depth: 0,
             null_equals: false,
+            stamp: None,
+            search: SearchSettings::default(),
             types: Arc::default(),
             routines: Arc::default(),
             new_labels: Arc::default(),
@@ -355,6 +384,11 @@ pub struct ExprContext<'a> {
 }
 
 impl<'a> ExprContext<'a> {
+    /// The extensions whose names are visible.
+    pub fn extensions(&self) -> Extensions {
+        self.settings.types.extensions()
+    }
+
     /// The casts that users made.
     pub(crate) fn casts(&self) -> &'a UserCasts {
         self.settings.routines.casts()

@@ -18,6 +18,7 @@ use common::interval::Interval;
 use common::numeric::Numeric;
 use common::sqlstate::SqlState;
 use common::types::{SCALARS, Scalar, SqlType};
+use common::user_types::extensions::Extension;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result as DataFusionResult;
@@ -84,7 +85,7 @@ impl ArgType {
 }
 
 /// A type by its name in pg_type, with `[]` for its array. The names come from signatures in this crate only.
-fn parse_type(text: &str) -> SqlType {
+pub(crate) fn parse_type(text: &str) -> SqlType {
     let (base, is_array) = text.strip_suffix("[]").map_or((text, false), |base| (base, true));
     let scalar = SCALARS.iter().find(|row| row.3 == base).map_or(Scalar::Void, |row| row.0);
     debug_assert!(base == "void" || scalar != Scalar::Void, "signature names an unknown type {text}");
@@ -135,6 +136,8 @@ pub(crate) struct Definition {
     pub(crate) body: Body,
     /// Not found by name; only this crate's own rules use it.
     pub(crate) hidden: bool,
+    /// It is found by name only where this was created.
+    pub(crate) extension: Option<Extension>,
 }
 
 impl Definition {
@@ -143,8 +146,11 @@ impl Definition {
         let (name, args) = head.split_once('(').unwrap_or((head, ")"));
         let list = args.strip_suffix(')').unwrap_or(args);
         let variadic = list.contains("variadic ");
-        let args = list.split(',').filter(|a| !a.is_empty()).map(|a| ArgType::parse(a.trim_start_matches("variadic "))).collect();
+        let args: Vec<ArgType> =
+            list.split(',').filter(|a| !a.is_empty()).map(|a| ArgType::parse(a.trim_start_matches("variadic "))).collect();
+        let extension = args.iter().find_map(|arg| if let ArgType::Exact(ty) = arg { Extension::of_type(ty.scalar) } else { None });
         Self {
+            extension,
             name: name.to_owned(),
             key: signature.to_owned(),
             args,
@@ -181,6 +187,16 @@ impl Definition {
     }
 }
 
+/// The definitions as those of an extension.
+pub(crate) fn of_extension(extension: Extension, definitions: impl IntoIterator<Item = Definition>) -> Vec<Definition> {
+    definitions.into_iter().map(|definition| Definition { extension: Some(extension), ..definition }).collect()
+}
+
+/// One definition under each of some names, which `names` separates by blanks: an operator and its function.
+pub(crate) fn aliased(names: &str, types: &str, body: RowFn) -> impl Iterator<Item = Definition> {
+    names.split(' ').map(move |name| row(&format!("{name}{types}"), body))
+}
+
 /// A definition by a scalar function.
 pub(crate) fn row(signature: &str, body: RowFn) -> Definition {
     Definition::new(signature, Body::Row(body))
@@ -213,11 +229,14 @@ pub(crate) fn ask(signature: &str) -> Definition {
 
 /// Lets a building rule use casts, operators and functions. `resolve` depends on all definitions, so it implements this for them.
 pub(crate) trait Resolver {
+    fn settings(&self) -> &SessionSettings;
     /// A cast whose result, if it is a numeric without modifier, may have any Arrow form.
     fn coerce(&self, expr: TypedExpr, to: SqlType, context: CastContext) -> Result<TypedExpr>;
     /// See [`crate::resolve::cast`].
     fn cast(&self, expr: TypedExpr, to: SqlType, context: CastContext) -> Result<TypedExpr>;
     fn call(&self, name: &str, args: Vec<TypedExpr>) -> Result<TypedExpr>;
+    /// The list that a set-returning function computes.
+    fn set_returning(&self, name: &str, args: Vec<TypedExpr>) -> Result<TypedExpr>;
     fn binary_operator(&self, op: &str, left: TypedExpr, right: TypedExpr) -> Result<TypedExpr>;
     fn unary_operator(&self, op: &str, operand: TypedExpr) -> Result<TypedExpr>;
 }
@@ -287,6 +306,11 @@ impl<'a> Args<'a> {
     fn wrong(&self, index: usize) -> ValueError {
         let message = format!("argument {index} of {} has an unexpected form", self.call.name);
         ValueError::new(SqlState::INTERNAL_ERROR, message)
+    }
+
+    /// The elements of an array of texts.
+    pub(crate) fn texts(&self, index: usize) -> Result<impl Iterator<Item = Option<&'a str>> + use<'a>, ValueError> {
+        Ok(self.array(index)?.iter().map(|element| if let Datum::Text(text) = element { Some(text.as_str()) } else { None }))
     }
 
     pub(crate) fn len(&self) -> usize {

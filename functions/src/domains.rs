@@ -249,6 +249,11 @@ impl Guard {
         Self { conditions, config: config(settings) }
     }
 
+    /// Whether a user-defined function is called.
+    pub fn calls_routines(&self) -> bool {
+        self.conditions.calls_routines()
+    }
+
     /// 23502 or 23514 for a value that does not have what is wanted.
     pub fn check(&self, value: &Datum) -> DataFusionResult<()> {
         self.conditions.check(std::slice::from_ref(value), &self.config)

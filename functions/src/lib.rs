@@ -7,6 +7,7 @@
 //! | [`resolve`] | what the binder calls: overload resolution, coercion, the registry of all definitions |
 //! | `library`, `operators`, `casts`, `aggregates`, `windows` | the built-in definitions |
 //! | [`domains`] | the checks of casts to domains |
+//! | [`answers`] | results of user-defined functions for checks, generated columns and index entries |
 //! | `definition`, `family`, `lifted`, `udf_names` | a function's signature and body, calls of it, its DataFusion UDF, and that UDF's name in plans |
 //! | [`typed_expr`], `literals`, [`collation`], `set_returning` | expressions with their SQL types and collations |
 //! | [`context`], [`routines`], [`user_casts`] | the session's settings and parameters, and its user-defined functions, operators and casts |
@@ -22,6 +23,7 @@
 //! therefore kept beside the expression, and is part of the function's name where it matters.
 
 mod aggregates;
+pub mod answers;
 mod casts;
 pub mod collation;
 pub mod context;
@@ -49,3 +51,5 @@ pub use effects::is_required_row;
 pub use library::system::catalog_information::{CURSOR_ROW_KEY, CURSOR_ROW_TABLE, cursor_row_key, cursor_row_table, required_row};
 pub use library::text::operators::{with_native_operators, with_own_operators};
 pub use lifted::{DescribedCall, described_call, described_types};
+
+pub use library::system::transaction_ids::{catalog_place, row_place, row_stamp};

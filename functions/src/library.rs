@@ -1,7 +1,7 @@
 //! The built-in scalar functions, and the operators of types other than numbers, by subject.
 //!
 //! Each file lists its functions in `definitions()`; a new file is added to the list below. Larger subjects have folders: [`text`], [`datetime`],
-//! [`json`], [`container`] and [`system`].
+//! [`json`], [`text_search`], [`extensions`], [`container`] and [`system`].
 
 mod bit_strings;
 mod bytea;
@@ -9,6 +9,7 @@ mod cast_functions;
 pub(crate) mod container;
 pub(crate) mod datetime;
 mod enums;
+pub(crate) mod extensions;
 pub(crate) mod geometry;
 pub(crate) mod geometry_subscripts;
 mod hashes;
@@ -21,6 +22,7 @@ mod random;
 mod send_functions;
 pub(crate) mod system;
 pub(crate) mod text;
+pub(crate) mod text_search;
 
 use crate::definition::Definition;
 
@@ -69,6 +71,8 @@ pub(crate) fn definitions() -> Vec<Definition> {
         text::regexps::definitions(),
         text::strings::definitions(),
         text::kernels::definitions(),
+        text_search::definitions(),
+        extensions::definitions(),
     ];
     families.into_iter().flatten().collect()
 }

@@ -406,8 +406,10 @@ impl LiftedFunction {
         if !rows.is_empty() {
             let raise = |report: Report| datafusion::error::DataFusionError::External(Box::new(report));
             let missing = || Report::unsupported(format!("function {}() in this place", self.definition.name));
-            let catalog = crate::context::catalog_of(&args.config_options).ok_or_else(missing).map_err(raise)?;
-            let answers = catalog.run_routine(self.invocation(oid), rows).map_err(raise)?;
+            let invocation = self.invocation(oid);
+            let known = crate::answers::known(&invocation, &rows);
+            let asked = || crate::context::catalog_of(&args.config_options).ok_or_else(missing)?.run_routine(invocation, rows);
+            let answers = known.unwrap_or_else(asked).map_err(raise)?;
             let mut size = ResultSize::default();
             for (place, answer) in places.into_iter().zip(answers) {
                 results[place] = size.add(answer).map_err(crate::error::raise)?;

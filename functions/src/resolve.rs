@@ -27,14 +27,17 @@ mod set_returning;
 mod sort_keys;
 mod windows;
 
+use std::borrow::Cow;
+
 use common::types::{Scalar, SqlType};
+use common::user_types::extensions::{Extension, Extensions};
 use datafusion::logical_expr::Expr;
 
 use self::coercion::coerce;
 use self::overloads::{Selection, apply, is_exact, select, select_operator, select_variadic};
 use crate::casts::paths;
-use crate::context::{CastContext, ExprContext};
-use crate::definition::Resolver;
+use crate::context::{CastContext, ExprContext, SessionSettings};
+use crate::definition::{Definition, Resolver};
 use crate::error::{FunctionError, Result};
 use crate::typed_expr::{TypedExpr, type_list, type_word};
 
@@ -54,6 +57,7 @@ pub use self::sort_keys::{group_key_expr, sort_key_expr};
 pub use self::windows::{is_window, window};
 pub use crate::domains::in_domain;
 pub use crate::library::container::records::{row_entries, row_field, row_fields, row_is_null, row_value, with_row_field};
+pub use crate::library::text_search::objects::{search_object_named, search_objects};
 pub use crate::literals::{constant, is_open_parameter, literal, parameter, refreshed, scalar_value, unknown_literal};
 pub use crate::operators::keys::{check_equality, check_order};
 pub use crate::set_returning::{SetReturning, ordinality, set_of_one};
@@ -74,7 +78,7 @@ pub fn binary_operator(cx: &ExprContext<'_>, op: &str, left: TypedExpr, right: T
     }
     let types = [left.ty, right.ty];
     let shown = if symbol == "=" { "=" } else { op };
-    match select_operator(cx.casts(), registry::named(symbol), &types) {
+    match select_operator(cx.casts(), &registry::named(symbol, cx.extensions()), &types) {
         // An `=` that is a function knows nothing of NULL.
         Selection::Found(candidate) if op.starts_with("IS") && !matches!(candidate.definition.body, crate::definition::Body::Build(_)) => {
             let equal = binary_operator(cx, "=", left.clone(), right.clone())?.expr.is_true();
@@ -96,7 +100,7 @@ pub fn unary_operator(cx: &ExprContext<'_>, op: &str, operand: TypedExpr) -> Res
     {
         return Ok(negative);
     }
-    match select_operator(cx.casts(), registry::named(op), &[ty]) {
+    match select_operator(cx.casts(), &registry::named(op, cx.extensions()), &[ty]) {
         Selection::Found(candidate) => apply(cx, &candidate, vec![operand], op),
         Selection::Nothing => Err(FunctionError::UndefinedPrefixOperator(format!("{op} {}", type_word(ty)))),
         Selection::Ambiguous => Err(FunctionError::AmbiguousOperator(format!("{op} {}", type_word(ty)))),
@@ -134,8 +138,7 @@ pub fn call(cx: &ExprContext<'_>, name: &str, args: Vec<TypedExpr>, variadic: bo
         return call_variadic(cx, name, args);
     }
     let types: Vec<SqlType> = args.iter().map(|a| a.ty).collect();
-    let definitions: &'static [&'static crate::definition::Definition] =
-        if registry::is_operator_symbol(name) { &[] } else { registry::named(name) };
+    let definitions = &functions_named(cx, name);
     if !is_exact(definitions, &types)
         && let Some(cast) = cast_by_name(cx, name, &args)
     {
@@ -148,11 +151,14 @@ pub fn call(cx: &ExprContext<'_>, name: &str, args: Vec<TypedExpr>, variadic: bo
     }
 }
 
+fn functions_named(cx: &ExprContext<'_>, name: &str) -> Cow<'static, [&'static Definition]> {
+    if registry::is_operator_symbol(name) { Cow::Borrowed(&[]) } else { registry::named(name, cx.extensions()) }
+}
+
 /// `f(a, VARIADIC array)`: the array's elements are the last arguments.
 fn call_variadic(cx: &ExprContext<'_>, name: &str, args: Vec<TypedExpr>) -> Result<TypedExpr> {
     let types: Vec<SqlType> = args.iter().map(|a| a.ty).collect();
-    let definitions: &'static [&'static crate::definition::Definition] =
-        if registry::is_operator_symbol(name) { &[] } else { registry::named(name) };
+    let definitions = &functions_named(cx, name);
     match select_variadic(cx.casts(), definitions, &types) {
         Selection::Found(candidate) if candidate.takes_any_array() && !types.last().is_some_and(|ty| ty.is_array) => {
             let message = "VARIADIC argument must be an array".to_owned();
@@ -168,7 +174,7 @@ fn call_variadic(cx: &ExprContext<'_>, name: &str, args: Vec<TypedExpr>) -> Resu
 /// text. The others are functions of their own.
 fn cast_by_name(cx: &ExprContext<'_>, name: &str, args: &[TypedExpr]) -> Option<Result<TypedExpr>> {
     let [arg] = args else { return None };
-    let row = common::types::SCALARS.iter().find(|row| row.3 == name)?;
+    let row = common::types::SCALARS.iter().find(|row| row.3 == name && cx.extensions().has(Extension::of_type(row.0)))?;
     if matches!(row.0, Scalar::Unknown | Scalar::Void | Scalar::Record) {
         return None;
     }
@@ -186,16 +192,12 @@ fn cast_by_name(cx: &ExprContext<'_>, name: &str, args: &[TypedExpr]) -> Option<
 
 /// What an operator, with one operand or two of these types, makes of them; `None` when there is no such operator.
 pub fn operator_signature(cx: &ExprContext<'_>, symbol: &str, types: &[SqlType]) -> Option<Signature> {
-    Signature::chosen(select_operator(cx.casts(), registry::named(symbol), types), types)
+    Signature::chosen(select_operator(cx.casts(), &registry::named(symbol, cx.extensions()), types), types)
 }
 
 /// The same for one of the server's own functions or aggregates. `variadic` is the keyword before the last argument.
 pub fn call_signature(cx: &ExprContext<'_>, name: &str, types: &[SqlType], variadic: bool) -> Option<Signature> {
-    let definitions: &'static [&'static crate::definition::Definition] = match (registry::is_operator_symbol(name), is_aggregate(name)) {
-        (true, _) => return None,
-        (false, true) => aggregates::definitions(name),
-        (false, false) => registry::named(name),
-    };
+    let definitions = &if is_aggregate(name) { aggregates::definitions(name).into() } else { functions_named(cx, name) };
     Signature::chosen(
         if variadic { select_variadic(cx.casts(), definitions, types) } else { select(cx.casts(), definitions, types) },
         types,
@@ -204,24 +206,24 @@ pub fn call_signature(cx: &ExprContext<'_>, name: &str, types: &[SqlType], varia
 
 /// Whether the server's own functions of that name answer NULL for NULL without being called.
 pub fn is_strict(name: &str) -> bool {
-    registry::named(name).iter().all(|definition| definition.strict)
+    registry::named(name, Extensions::ALL).iter().all(|definition| definition.strict)
 }
 
 /// Whether any function (not an aggregate, not a window function) has that name.
-pub fn function_exists(name: &str) -> bool {
-    (!registry::is_operator_symbol(name) && !registry::named(name).is_empty())
-        || is_set_returning(name)
+pub fn function_exists(name: &str, extensions: Extensions) -> bool {
+    (!registry::is_operator_symbol(name) && !registry::named(name, extensions).is_empty())
+        || is_set_returning(name, extensions)
         || matches!(name, "coalesce" | "nullif" | "greatest" | "least")
 }
 
 /// Whether one of the server's own functions takes values of these types, and just these; `None`: none does.
 pub fn function_takes(cx: &ExprContext<'_>, name: &str, types: &[SqlType]) -> Option<bool> {
-    overloads::takes(cx.casts(), registry::named(name), types)
+    overloads::takes(cx.casts(), &registry::named(name, cx.extensions()), types)
 }
 
 /// Whether PostgreSQL has a function of that name which is not here.
 pub fn is_missing_function(name: &str) -> bool {
-    include_str!("missing_functions.txt")
+    include_str!("resolve/missing_functions.txt")
         .lines()
         .filter(|line| !line.starts_with('#'))
         .flat_map(str::split_whitespace)
@@ -230,7 +232,7 @@ pub fn is_missing_function(name: &str) -> bool {
 
 /// Whether any operator has that symbol.
 pub fn operator_exists(symbol: &str) -> bool {
-    registry::is_operator_symbol(symbol) && !registry::named(symbol).is_empty()
+    registry::is_operator_symbol(symbol) && !registry::named(symbol, Extensions::default()).is_empty()
 }
 
 /// Whether an expression answers something else each time.
@@ -245,6 +247,14 @@ pub fn possibly_null(value: TypedExpr) -> TypedExpr {
 }
 
 impl Resolver for ExprContext<'_> {
+    fn settings(&self) -> &SessionSettings {
+        self.settings
+    }
+
+    fn set_returning(&self, name: &str, args: Vec<TypedExpr>) -> Result<TypedExpr> {
+        set_returning(self, name.trim_start_matches(crate::set_returning::PREFIX), args).map(|set| set.expr)
+    }
+
     fn coerce(&self, expr: TypedExpr, to: SqlType, context: CastContext) -> Result<TypedExpr> {
         coerce(self, expr, to, context)
     }

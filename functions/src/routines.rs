@@ -67,6 +67,8 @@ pub struct Routine {
     /// What the only column of the result is called, when the function says it.
     pub column: Option<String>,
     pub is_strict: bool,
+    /// It is declared IMMUTABLE.
+    pub is_immutable: bool,
     /// The body of a function in SQL, if it means the same in the place of a call.
     pub sql: Option<String>,
     /// It came with the type of ranges or multiranges that it returns, and has no body.
@@ -230,6 +232,17 @@ pub fn as_call(expr: &Expr) -> Option<RoutineCall<'_>> {
 pub fn has_call(expr: &Expr) -> bool {
     use datafusion::common::tree_node::TreeNode;
     expr.exists(|part| Ok(as_call(part).is_some())).unwrap_or(true)
+}
+
+/// Whether an expression depends on its columns alone. User-defined functions are taken at their word.
+pub fn is_immutable(expr: &Expr, routines: &Routines) -> bool {
+    use datafusion::common::tree_node::TreeNode;
+    let may_change = |part: &Expr| match (as_call(part), part) {
+        (Some(call), _) => routines.by_oid(call.invocation.oid).is_none_or(|routine| !routine.is_immutable),
+        (None, Expr::ScalarFunction(call)) => call.func.signature().volatility != datafusion::logical_expr::Volatility::Immutable,
+        (None, _) => false,
+    };
+    !expr.exists(|part| Ok(may_change(part))).unwrap_or(true)
 }
 
 /// The rows of a set as one value.

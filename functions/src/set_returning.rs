@@ -15,7 +15,7 @@ use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
 use types::datetime;
 use types::error::ValueError;
 
-use crate::definition::{Args, Call, Definition, columns_typed, fail, row};
+use crate::definition::{Args, Call, Definition, columns_typed, fail, parse_type, row};
 use crate::error::{Result, internal};
 use crate::family::Family;
 use crate::typed_expr::TypedExpr;
@@ -57,6 +57,12 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row(SET_OF_ONE, |a| Ok(Datum::Array(vec![a.value(0).clone()].into()))).nullable().hidden(),
         columns_typed("numbers_of(variadic any) int8[]", numbers_of, |_| SqlType::from(Scalar::Int8).arrow_list()).nullable().hidden(),
     ]
+}
+
+/// A row of a set whose function answers an array of rows.
+pub(crate) fn record<const N: usize>(types: [&str; N], values: [Datum; N]) -> Result<Datum, ValueError> {
+    let columns: Vec<(SqlType, Datum)> = types.into_iter().map(parse_type).zip(values).collect();
+    types::value::record_text::anonymous(&columns).map(Datum::Bytea)
 }
 
 pub(crate) fn zero_step<T>() -> Result<T, ValueError> {

@@ -204,6 +204,7 @@ fn encode_value(ty: SqlType, value: &Datum, out: &mut Vec<u8>) -> Result<(), Key
         Datum::Text(v) if matches!(ty.scalar, Scalar::Json | Scalar::Jsonpath) || v.as_bytes().contains(&0) => {
             return Err(KeyError::NotOrdered(ty));
         }
+        Datum::Text(v) if ty.scalar == Scalar::Citext => out.extend(common::collations::folded(v).bytes().chain([0])),
         Datum::Text(v) => {
             let text = if ty.scalar == Scalar::Bpchar { v.trim_end_matches(' ') } else { v };
             out.extend_from_slice(text.as_bytes());
@@ -295,7 +296,7 @@ fn decode_value(ty: SqlType, bytes: &[u8]) -> Option<(Datum, usize)> {
             (Datum::Interval(interval_of(micros)), 16)
         }
         Scalar::Oid | Scalar::Xid | Scalar::Cid | object_name!() => (Datum::Oid(u32::from_be_bytes(fixed(bytes)?)), 4),
-        Scalar::Char | Scalar::Name | Scalar::Text | Scalar::Bpchar | Scalar::Varchar | Scalar::Bit | Scalar::Varbit => {
+        Scalar::Char | Scalar::Name | Scalar::Text | Scalar::Bpchar | Scalar::Citext | Scalar::Varchar | Scalar::Bit | Scalar::Varbit => {
             let end = bytes.iter().position(|&b| b == 0)?;
             (Datum::Text(std::str::from_utf8(&bytes[..end]).ok()?.to_owned()), end + 1)
         }

@@ -29,6 +29,7 @@ use crate::exec::call_order::CallsExec;
 use crate::exec::gather::GatherExec;
 use crate::exec::index_lookup::IndexLookupExec;
 use crate::exec::scan::ScanExec;
+use crate::exec::system_rows;
 use crate::exec::yielding::{CheckpointExec, written_condition};
 use crate::optimizer::apply::ApplyKind;
 use crate::optimizer::equivalences::VaryingExec;
@@ -215,8 +216,8 @@ fn rarer_operator(plan: &Arc<dyn ExecutionPlan>) -> String {
     if let Some(exchange) = plan.downcast_ref::<ExchangeExec>() {
         return if exchange.keys().is_empty() { "Broadcast".to_owned() } else { format!("Shuffle: by hash of {}", texts(exchange.keys())) };
     }
-    if plan.is::<DataSourceExec>() {
-        return "Rows in memory".to_owned();
+    if let Some(source) = plan.downcast_ref::<DataSourceExec>() {
+        return system_rows::relation_of(source).map_or_else(|| "Rows in memory".to_owned(), |name| format!("Seq Scan on {name}"));
     }
     if let Some(calls) = plan.downcast_ref::<CallsExec>() {
         return format!("Project, row by row: {}", outputs(calls.outputs()));

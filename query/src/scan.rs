@@ -42,6 +42,7 @@ pub enum ScanColumn {
     Stored(usize),
     RowKey,
     RowVersion,
+    RowXmin,
 }
 
 /// A column by which the rows of several pieces are merged.
@@ -91,6 +92,7 @@ impl ScanSpec {
                 ScanColumn::Stored(at) => Field::new(name, self.row_types.get(*at)?.arrow(), true),
                 ScanColumn::RowKey => Field::new(name, DataType::Binary, false),
                 ScanColumn::RowVersion => Field::new(name, DataType::UInt64, false),
+                ScanColumn::RowXmin => Field::new(name, DataType::UInt32, false),
             });
         }
         (names.len() == self.columns.len()).then(|| Arc::new(Schema::new(fields)) as SchemaRef)

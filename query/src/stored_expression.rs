@@ -18,7 +18,7 @@ use datafusion::common::TableReference;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::{DataFusionError, Result as DataFusionResult};
 use datafusion::execution::TaskContext;
-use datafusion::logical_expr::{Expr, Extension, LogicalPlan, ScalarUDF};
+use datafusion::logical_expr::{Expr, Extension, LogicalPlan, ScalarUDF, lit};
 use datafusion_proto::logical_plan::{LogicalExtensionCodec, from_proto, to_proto};
 use datafusion_proto::protobuf::LogicalExprNode;
 use functions::context::SessionSettings;
@@ -31,8 +31,13 @@ use crate::row_expression::RowExpression;
 /// The qualifier of the row's columns.
 pub const ROW: &str = "t";
 
-/// An expression over a stored row as bytes; 0A000 for one with a function that workers do not know.
+/// An expression over a stored row as bytes; of one with user-defined functions, the columns alone ([`RowComputation::calls_routines`]).
 pub fn encode(expr: &Expr) -> Result<Bytes, Report> {
+    if functions::routines::has_call(expr) {
+        let mut columns: Vec<_> = expr.column_refs().into_iter().cloned().collect();
+        columns.sort();
+        return encode(&columns.into_iter().fold(lit(true), |all, column| all.and(Expr::Column(column).is_null())));
+    }
     let mut unknown = None;
     expr.apply(|part| {
         if let Expr::ScalarFunction(call) = part
@@ -119,14 +124,24 @@ pub struct IndexedValues {
 impl IndexedValues {
     /// Prepares it.
     pub fn new(table: &Table, index: &Index) -> Result<Self, Report> {
+        Self::bound_by(table, index, |_| Err(Report::unsupported("an index that calls user-defined functions in this place")))
+    }
+
+    /// The same for those who can bind the expressions that call user-defined functions.
+    pub fn bound_by(table: &Table, index: &Index, bind: impl Fn(&RowComputation) -> Result<RowExpression, Report>) -> Result<Self, Report> {
         let types = table.row_types();
+        let computed = |computation: &RowComputation, ty: SqlType| -> Result<Source, Report> {
+            let expr = decode(&computation.code)?;
+            let expression = if computation.calls_routines { bind(computation)? } else { compiled(&expr, ty, &types)? };
+            Ok(Source::Computed { expression: Arc::new(expression), reads: places(&expr).into_iter().collect() })
+        };
         let sources = index.columns.iter().map(|column| match &column.expression {
             None => Ok(Source::Stored(usize::try_from(column.attnum - 1).unwrap_or(0))),
-            Some(computation) => computed(computation, computation.ty, &types),
+            Some(computation) => computed(computation, computation.ty),
         });
         Ok(Self {
             sources: sources.collect::<Result<_, Report>>()?,
-            predicate: index.predicate.as_ref().map(|predicate| computed(predicate, Scalar::Bool.into(), &types)).transpose()?,
+            predicate: index.predicate.as_ref().map(|predicate| computed(predicate, Scalar::Bool.into())).transpose()?,
             is_unique: index.unique,
             nulls_distinct: !index.nulls_not_distinct,
         })
@@ -174,10 +189,8 @@ impl Source {
     }
 }
 
-fn computed(computation: &RowComputation, ty: SqlType, types: &[SqlType]) -> Result<Source, Report> {
-    let expr = decode(&computation.code)?;
-    let reads = places(&expr).into_iter().collect();
+/// A decoded expression, ready to run over stored rows of these types.
+pub fn compiled(expr: &Expr, ty: SqlType, types: &[SqlType]) -> Result<RowExpression, Report> {
     // What is immutable depends on no setting.
-    let expression = RowExpression::compile(&expr, &[(ROW, types)], &[], ty, &SessionSettings::default())?;
-    Ok(Source::Computed { expression: Arc::new(expression), reads })
+    RowExpression::compile(expr, &[(ROW, types)], &[], ty, &SessionSettings::default())
 }

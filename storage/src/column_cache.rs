@@ -164,7 +164,7 @@ impl Contents {
         for (column, values) in layout.columns.iter().zip(values) {
             let (ty, missing) = match *column {
                 RowColumn::Key => continue,
-                RowColumn::Version => (None, Datum::Null),
+                RowColumn::Version | RowColumn::Xmin => (None, Datum::Null),
                 RowColumn::Stored(place) => (Some(layout.reading(place).0), layout.reading(place).1.clone()),
             };
             self.columns.retain(|kept| kept.column != *column);
@@ -180,7 +180,7 @@ impl Contents {
         let kept = self.columns.iter().find(|kept| kept.column == column)?;
         let is_same = match column {
             RowColumn::Stored(place) => (kept.ty, &kept.missing) == (Some(layout.reading(place).0), layout.reading(place).1),
-            RowColumn::Key | RowColumn::Version => true,
+            RowColumn::Key | RowColumn::Version | RowColumn::Xmin => true,
         };
         is_same.then(|| Arc::clone(&kept.values))
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, BinaryBuilder, UInt64Builder};
+use arrow::array::{ArrayRef, BinaryBuilder, UInt32Builder, UInt64Builder};
 use arrow::datatypes::{Field, Schema};
 use common::columns::BatchBuilder;
 use common::datum::Datum;
@@ -22,6 +22,8 @@ pub enum RowColumn {
     Key,
     /// The version, as UInt64.
     Version,
+    /// [`common::row::xmin`], as UInt32.
+    Xmin,
 }
 
 /// What stored rows are, and which columns of them are wanted.
@@ -54,6 +56,7 @@ pub struct RowColumns {
     stored: BatchBuilder,
     keys: Option<BinaryBuilder>,
     versions: Option<UInt64Builder>,
+    xmins: Option<UInt32Builder>,
 }
 
 impl std::fmt::Debug for RowColumns {
@@ -72,13 +75,14 @@ impl RowColumns {
                 fields.push(Field::new(stored.to_string(), layout.types[stored].arrow(), true));
                 projection.len() - 1
             }),
-            RowColumn::Key | RowColumn::Version => 0,
+            RowColumn::Key | RowColumn::Version | RowColumn::Xmin => 0,
         };
         let places = layout.columns.iter().map(&mut place_of).collect();
         let stored = BatchBuilder::new((&layout.types, &layout.missing), &projection, Arc::new(Schema::new(fields)), FIRST_ROWS);
         let keys = layout.columns.contains(&RowColumn::Key).then(BinaryBuilder::new);
         let versions = layout.columns.contains(&RowColumn::Version).then(UInt64Builder::new);
-        Self { columns: layout.columns.clone(), places, stored, keys, versions }
+        let xmins = layout.columns.contains(&RowColumn::Xmin).then(UInt32Builder::new);
+        Self { columns: layout.columns.clone(), places, stored, keys, versions, xmins }
     }
 
     /// Rows collected since the last [`Self::finish`].
@@ -96,6 +100,9 @@ impl RowColumns {
         if let Some(versions) = &mut self.versions {
             versions.append_value(version.0);
         }
+        if let Some(xmins) = &mut self.xmins {
+            xmins.append_value(common::row::xmin(row, version.0));
+        }
         Ok(())
     }
 
@@ -104,10 +111,12 @@ impl RowColumns {
         let stored = self.stored.finish().map_err(|_| RowError::Malformed("columns do not fit together"))?;
         let keys: Option<ArrayRef> = self.keys.as_mut().map(|keys| Arc::new(keys.finish()) as ArrayRef);
         let versions: Option<ArrayRef> = self.versions.as_mut().map(|versions| Arc::new(versions.finish()) as ArrayRef);
+        let xmins: Option<ArrayRef> = self.xmins.as_mut().map(|xmins| Arc::new(xmins.finish()) as ArrayRef);
         let column = |(column, place): (&RowColumn, &usize)| match column {
             RowColumn::Stored(_) => Arc::clone(stored.column(*place)),
             RowColumn::Key => keys.clone().expect("made with the columns"),
             RowColumn::Version => versions.clone().expect("made with the columns"),
+            RowColumn::Xmin => xmins.clone().expect("made with the columns"),
         };
         Ok((self.columns.iter().zip(&self.places).map(column).collect(), stored.num_rows()))
     }

@@ -106,6 +106,26 @@ async def many_at_once(parameters):
     await pool.close()
 
 
+async def recovery(conn):
+    """From a changed result type, and from a cursor that fails its transaction."""
+    await conn.execute("CREATE DOMAIN asyncpg_amount AS int; CREATE TABLE asyncpg_changed (a asyncpg_amount); INSERT INTO asyncpg_changed VALUES (1)")
+    assert tuple(await conn.fetchval("SELECT c FROM asyncpg_changed c")) == (1,)
+    assert await conn.fetchval("SELECT a FROM asyncpg_changed") == 1
+    await conn.execute("ALTER TABLE asyncpg_changed ALTER a TYPE text")
+    assert await conn.fetchval("SELECT a FROM asyncpg_changed") == "1"
+    transaction = conn.transaction()
+    await transaction.start()
+    cursor = await conn.cursor("SELECT 1 / (a::int - 1) FROM asyncpg_changed")
+    for expected in (asyncpg.DivisionByZeroError, asyncpg.InFailedSQLTransactionError):
+        try:
+            await cursor.fetch(1)
+            raise AssertionError("the cursor had a row")
+        except expected:
+            pass
+    await transaction.rollback()
+    await conn.execute("DROP TABLE asyncpg_changed; DROP DOMAIN asyncpg_amount")
+
+
 async def main(dsn):
     parameters = arguments(dsn)
     conn = await asyncpg.connect(**parameters)
@@ -113,6 +133,7 @@ async def main(dsn):
     await statements(conn)
     await transactions(conn)
     await copies(conn)
+    await recovery(conn)
     await many_at_once(parameters)
     await conn.execute("DROP TABLE asyncpg_rows")
     await conn.close()

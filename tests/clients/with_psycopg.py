@@ -207,6 +207,14 @@ def cancelling_and_limits(conn):
         conn.execute("RESET statement_timeout")
 
 
+def a_void_parameter_stands_for_an_out_argument(conn):
+    """As JDBC's CallableStatement calls a function."""
+    conn.execute("CREATE FUNCTION psycopg_twice(n int, OUT twice int) LANGUAGE sql AS 'SELECT 2 * n'")
+    result = conn.pgconn.exec_params(b"SELECT * FROM psycopg_twice($1, $2) AS result", [b"21", None], [23, 2278])
+    assert result.ntuples == 1 and result.get_value(0, 0) == b"42", result.error_message
+    conn.execute("DROP FUNCTION psycopg_twice")
+
+
 def main(dsn):
     with psycopg.connect(dsn, autocommit=True) as conn:
         assert conn.info.parameter_status("server_encoding") == "UTF8"
@@ -220,6 +228,7 @@ def main(dsn):
         copies(conn)
         server_cursors(dsn)
         cancelling_and_limits(conn)
+        a_void_parameter_stands_for_an_out_argument(conn)
         conn.execute("DROP TABLE psycopg_rows, psycopg_copy")
 
 

@@ -185,8 +185,10 @@ impl Client {
         let parameters = [("user", USER), ("database", &address.database), ("application_name", "tests"), ("client_encoding", "UTF8")];
         // The tables of tests are small. With the batch executor their joins are ordered and exchanged all the same.
         let joins = address.executor.filter(|name| *name == "batch").map(|_| ("partita.large_join_rows", "0"));
+        let options = std::env::var("PARTITA_TEST_OPTIONS").ok().filter(|_| address.executor.is_some());
+        let forced = options.as_deref().map(|options| ("options", options));
         frontend::startup_message(
-            parameters.into_iter().chain(address.executor.map(|name| ("partita.executor", name))).chain(joins),
+            parameters.into_iter().chain(address.executor.map(|name| ("partita.executor", name))).chain(joins).chain(forced),
             &mut message,
         )?;
         client.stream.write_all(&message)?;

@@ -141,7 +141,7 @@ fn hash(values: &[String]) -> String {
         digest.update(value.as_bytes());
         digest.update(b"\n");
     }
-    format!("{} values hashing to {:x}", values.len(), digest.finalize())
+    format!("{} values hashing to {:032x}", values.len(), u128::from_be_bytes(digest.finalize().into()))
 }
 
 #[cfg(test)]

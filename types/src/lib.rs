@@ -9,8 +9,11 @@
 //! | [`datetime`] | Dates, times, intervals and time zones |
 //! | [`numeric`] | Integers, floats, numeric and money |
 //! | [`text`], [`regexp`] | Strings, encodings, collations and pattern matching |
+//! | [`text_search`] | `tsvector` and `tsquery`: parsing, dictionaries, matching, ranking and headlines |
+//! | [`hstore`], [`ltree`] | The types of these extensions |
 //! | [`geometry`], [`network`], [`system`] | Geometric types, network addresses, and types such as `regclass`, `xid` and `pg_lsn` |
 //! | [`format_settings`], [`settings_text`] | The session settings that text forms depend on (TimeZone, DateStyle, …), and their syntax in SET and SHOW |
+//! | `wire` | A reader of binary forms |
 //! | [`error`] | The error type, with PostgreSQL's SQLSTATEs and messages |
 //!
 //! Invariant: nothing here does I/O or knows about plans or DataFusion. The `functions` crate applies these functions to Arrow columns.
@@ -21,12 +24,16 @@ pub mod error;
 pub mod format;
 pub mod format_settings;
 pub mod geometry;
+pub mod hstore;
 pub mod json;
 pub mod jsonpath;
+pub mod ltree;
 pub mod network;
 pub mod numeric;
 pub mod regexp;
 pub mod settings_text;
 pub mod system;
 pub mod text;
+pub mod text_search;
 pub mod value;
+mod wire;

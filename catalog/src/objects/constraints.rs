@@ -22,7 +22,7 @@ pub struct Check {
     pub inheritance: Inheritance,
 }
 
-/// A PRIMARY KEY or UNIQUE constraint.
+/// A PRIMARY KEY, UNIQUE or EXCLUDE constraint.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct UniqueConstraint {
     pub oid: Oid,
@@ -31,6 +31,16 @@ pub struct UniqueConstraint {
     /// The columns, by attnum.
     pub columns: Vec<i16>,
     pub enforced_by: Enforcement,
+    /// Of an exclusion constraint: for each column of its index, the operator by which two rows conflict.
+    #[serde(default)]
+    pub operators: Vec<String>,
+}
+
+impl UniqueConstraint {
+    /// Whether it is an EXCLUDE constraint.
+    pub fn is_exclusion(&self) -> bool {
+        !self.operators.is_empty()
+    }
 }
 
 /// What makes a unique constraint hold.

@@ -42,19 +42,41 @@ pub struct RowKey {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct PartitionKey {
     pub strategy: PartitionStrategy,
-    /// The columns, by attnum.
+    /// The columns, by attnum; 0 for the next of `expressions`.
     pub columns: Vec<i16>,
+    #[serde(default)]
+    pub expressions: Vec<super::RowComputation>,
     /// The rows are in partitions. Until there is the first of them a table holds its rows itself, unless it is divided by lists.
     pub is_divided: bool,
 }
 
+/// A column or an expression of a partition key.
+#[derive(Clone, Copy, Debug)]
+pub struct KeyPart<'a> {
+    /// The column's name, or the expression's text.
+    pub name: &'a str,
+    pub is_expression: bool,
+    pub ty: common::types::SqlType,
+    pub collation: Option<common::collations::Collation>,
+}
+
 impl PartitionKey {
+    /// Its columns and expressions.
+    pub fn parts<'a>(&'a self, table: &'a Table) -> Vec<KeyPart<'a>> {
+        let mut expressions = self.expressions.iter();
+        let part = |attnum: &i16| match table.column(*attnum) {
+            Some(column) => Some(KeyPart { name: &column.name, is_expression: false, ty: column.ty, collation: column.collation }),
+            None => expressions.next().map(|e| KeyPart { name: &e.text, is_expression: true, ty: e.ty, collation: None }),
+        };
+        self.columns.iter().filter_map(part).collect()
+    }
+
     /// The key of a row of `table`, from the values of the key's columns.
     pub fn of_row(&self, table: &Table, values: Vec<Datum>) -> Result<RowKey, KeyError> {
         if self.strategy != PartitionStrategy::Hash {
             return Ok(RowKey { values, hash: 0 });
         }
-        let types = self.columns.iter().filter_map(|attnum| table.column(*attnum)).map(|column| KeyColumn::ascending(column.ty));
+        let types = self.parts(table).into_iter().map(|part| KeyColumn::ascending(part.ty));
         let schema = KeySchema { columns: types.collect(), hash_columns: 0, hash_buckets: 0, salts: Vec::new() };
         let hash = hash_of(&schema.key(&values)?);
         Ok(RowKey { values, hash })

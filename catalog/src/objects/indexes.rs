@@ -39,6 +39,9 @@ pub struct RowComputation {
     pub ty: SqlType,
     /// The same over the stored row, bound: see `query::stored_expression`.
     pub code: Bytes,
+    /// It calls user-defined functions, which only a coordinator can run. `code` then only names the columns that it reads.
+    #[serde(default)]
+    pub calls_routines: bool,
 }
 
 /// One indexed column, or expression.
@@ -59,6 +62,12 @@ pub struct IndexColumn {
 }
 
 impl IndexColumn {
+    /// The type of its values.
+    pub fn ty(&self, table: &super::Table) -> SqlType {
+        let of_table = || table.column(self.attnum).map(|column| column.ty);
+        self.expression.as_ref().map(|expression| expression.ty).or_else(of_table).unwrap_or(common::types::Scalar::Unknown.into())
+    }
+
     /// A column in ascending order.
     pub fn plain(attnum: i16) -> Self {
         Self { attnum, descending: false, nulls_first: false, expression: None, operator_class: None, collation: None }
@@ -102,6 +111,9 @@ pub struct Index {
     /// What the last check has found wrong with these entries.
     #[serde(default)]
     pub damage: Option<Damage>,
+    /// It has the entries of a B-tree whatever its method: that of an exclusion constraint with an equality.
+    #[serde(default)]
+    pub is_ordered: bool,
 }
 
 /// How an index differs from its table.
@@ -114,15 +126,38 @@ pub struct Damage {
 }
 
 impl Index {
-    /// Whether rows have entries in it. The indexes of gin, gist and spgist, which look into values, are kept as definitions alone: nothing is found
-    /// through them.
+    /// Whether each row has an entry of its values. The methods that look into values have entries of tokens or none, and an index that calls
+    /// user-defined functions has entries only to be unique.
     pub fn has_entries(&self) -> bool {
-        Self::has_entries_by(self.method.as_deref())
+        (self.is_ordered || Self::has_entries_by(self.method.as_deref())) && (self.unique || !self.calls_routines())
     }
 
-    /// The same for an access method.
+    /// Whether rows can be found by their values in it.
+    pub fn is_searchable(&self) -> bool {
+        self.has_entries() && !self.calls_routines()
+    }
+
+    /// Whether it computes something with user-defined functions.
+    pub fn calls_routines(&self) -> bool {
+        self.computations().any(|computation| computation.calls_routines)
+    }
+
+    /// What tells it from other indexes, apart from its table.
+    pub fn definition(&self, table: &super::Table) -> impl PartialEq + use<> {
+        let name = |attnum: &i16| table.column(*attnum).map(|column| column.name.clone());
+        let column = |column: &IndexColumn| {
+            let expression = column.expression.as_ref().map(|expression| expression.text.clone());
+            (name(&column.attnum), expression, column.descending, column.nulls_first)
+        };
+        let columns: Vec<_> = self.columns.iter().map(column).collect();
+        let include: Vec<_> = self.include.iter().map(name).collect();
+        let predicate = self.predicate.as_ref().map(|predicate| predicate.text.clone());
+        (columns, include, predicate, self.unique, self.method.clone())
+    }
+
+    /// Whether an access method has an entry of each row's values.
     pub fn has_entries_by(method: Option<&str>) -> bool {
-        !matches!(method, Some("gin" | "gist" | "spgist"))
+        !matches!(method, Some("gin" | "gist" | "spgist" | "bloom"))
     }
 
     /// Whether its entries follow from the log, some time after the commit.

@@ -150,7 +150,16 @@ impl Table {
 
     /// When a deferrable key is looked at; `None` for one that always holds.
     pub fn timing_of(&self, unique: &UniqueConstraint) -> Option<ConstraintTiming> {
-        self.triggers.iter().find(|trigger| trigger.is_of_key() && trigger.oid == unique.oid)?.constraint
+        self.triggers
+            .iter()
+            .find(|trigger| trigger.is_of_key() && trigger.oid == unique.oid)?
+            .constraint
+            .filter(|timing| timing.is_deferrable)
+    }
+
+    /// Its PRIMARY KEY and UNIQUE constraints.
+    pub fn keys(&self) -> impl Iterator<Item = &UniqueConstraint> {
+        self.uniques.iter().filter(|unique| !unique.is_exclusion())
     }
 
     /// Takes away what looks at deferrable keys that are there no more.

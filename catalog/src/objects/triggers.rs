@@ -44,6 +44,9 @@ pub struct Trigger {
     /// In which sessions it fires while it is enabled.
     #[serde(default)]
     pub firing: TriggerFiring,
+    /// The trigger of the partitioned table that it is a copy of.
+    #[serde(default)]
+    pub parent: Option<Oid>,
 }
 
 /// Under which `session_replication_role` an enabled trigger fires.
@@ -66,6 +69,9 @@ pub struct ConstraintTiming {
 /// PostgreSQL's oid of `unique_key_recheck`.
 const KEY_CHECK: Oid = Oid(1250);
 
+/// The built-in trigger functions that keep a tsvector column up to date; the second takes its configuration from a column.
+pub const SEARCH_TRIGGERS: [(Oid, &str); 2] = [(Oid(3752), "tsvector_update_trigger"), (Oid(3753), "tsvector_update_trigger_column")];
+
 impl Trigger {
     /// What looks at the rows of a deferrable key once they are written: it has the number of the constraint, and no name.
     pub fn of_key(constraint: Oid, timing: ConstraintTiming) -> Self {
@@ -85,6 +91,7 @@ impl Trigger {
             new_table: None,
             constraint: Some(timing),
             firing: TriggerFiring::Origin,
+            parent: None,
         }
     }
 

@@ -107,7 +107,12 @@ fn apply_one(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
         Change::PutGroup(group) => drop(next.groups.insert(group.id, group.clone())),
         Change::DropGroup(id) => drop(next.groups.remove(id)),
         Change::PutClusterSettings(settings) => cluster::put_settings(next, settings)?,
-        Change::CreateCollation(_) | Change::DropCollation(_) => apply_to_collations(next, change)?,
+        Change::CreateCollation(_)
+        | Change::DropCollation(_)
+        | Change::PutExtension(_)
+        | Change::DropExtension(_)
+        | Change::PutSearchObject(_)
+        | Change::DropSearchObject(_) => apply_to_plain_objects(next, change)?,
         Change::CreateType(_) | Change::AlterType(_) | Change::DropType(_) => apply_to_types(next, change)?,
     }
     Ok(())
@@ -162,12 +167,20 @@ fn apply_to_operators(next: &mut Contents, change: &Change) -> Result<(), Catalo
     Ok(())
 }
 
-fn apply_to_collations(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
+/// Objects of a schema that nothing else in the catalog must follow.
+fn apply_to_plain_objects(next: &mut Contents, change: &Change) -> Result<(), CatalogError> {
     match change {
         Change::CreateCollation(collation) => {
             require(next.schemas.contains_key(&collation.schema), collation.schema)?;
             next.collations.insert(collation.oid, collation.clone());
         }
+        Change::PutExtension(extension) => drop(next.extensions.insert(extension.oid, extension.clone())),
+        Change::DropExtension(oid) => drop(next.extensions.remove(oid).ok_or(CatalogError::MissingObject(*oid))?),
+        Change::PutSearchObject(object) => {
+            require(next.schemas.contains_key(&object.schema), object.schema)?;
+            next.text_search.insert(object.oid, object.clone());
+        }
+        Change::DropSearchObject(oid) => drop(next.text_search.remove(oid).ok_or(CatalogError::MissingObject(*oid))?),
         Change::DropCollation(oid) => {
             next.collations.remove(oid).ok_or(CatalogError::MissingObject(*oid))?;
         }

@@ -4,6 +4,8 @@ use bytes::Bytes;
 use common::collations::CollationDefinition;
 use common::ids::{GroupId, Oid, RelationId, TransactionId, WorkerId};
 use common::user_types::UserType;
+use common::user_types::extensions::InstalledExtension;
+use common::user_types::text_search::SearchObject;
 use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
@@ -112,6 +114,12 @@ pub enum Change {
     BeginRestore(Vec<Entry>),
     PutRestore(Restore),
     DropRestore(String),
+    /// A new extension, or one in another schema.
+    PutExtension(InstalledExtension),
+    DropExtension(Oid),
+    /// A new text search configuration or dictionary, or a new definition of one.
+    PutSearchObject(SearchObject),
+    DropSearchObject(Oid),
 }
 
 impl Change {
@@ -147,6 +155,8 @@ impl Change {
                 | Self::DropRoutine(_)
                 | Self::DropType(_)
                 | Self::DropCollation(_)
+                | Self::DropExtension(_)
+                | Self::DropSearchObject(_)
                 | Self::DropOperator(_)
                 | Self::DropDatabase(_)
         )

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use common::collations::CollationDefinition;
 use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId};
 use common::user_types::UserType;
+use common::user_types::extensions::InstalledExtension;
+use common::user_types::text_search::SearchObject;
 use imbl::OrdMap;
 
 use crate::objects::backups::{Hold, Restore};
@@ -38,6 +40,8 @@ pub(crate) struct Contents {
     pub(crate) views: Collection<Oid, View>,
     pub(crate) types: Collection<Oid, UserType>,
     pub(crate) collations: Collection<Oid, CollationDefinition>,
+    pub(crate) extensions: Collection<Oid, InstalledExtension>,
+    pub(crate) text_search: Collection<Oid, SearchObject>,
     pub(crate) routines: Collection<Oid, Routine>,
     pub(crate) operators: Collection<Oid, Operator>,
     pub(crate) casts: Collection<Oid, Cast>,

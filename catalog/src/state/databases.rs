@@ -80,6 +80,10 @@ impl CatalogState {
         for collation in collations.values() {
             changes.push(Change::CreateCollation(own.renumbered(&**collation)?));
         }
+        changes.extend(part.extensions().map(|each| own.renumbered(&**each).map(Change::PutExtension)).collect::<Result<Vec<_>, _>>()?);
+        for object in part.search_objects() {
+            changes.push(Change::PutSearchObject(own.renumbered(&**object)?));
+        }
         for ty in types.values().filter(|ty| !is_temporary(ty.schema)) {
             changes.push(Change::CreateType(own.renumbered(&**ty)?));
         }
@@ -166,7 +170,7 @@ pub(crate) fn drop(next: &mut Contents, database: Oid) -> Result<(), CatalogErro
         macro_rules! remove {
             ($($field:ident),*) => { $(gone.extend(next.$field.remove_all(term).iter().map(|object| object.oid));)* };
         }
-        remove!(sequences, views, types, collations, routines, operators, statistics);
+        remove!(sequences, views, types, collations, extensions, text_search, routines, operators, statistics);
         gone.push(schema.oid);
     }
     next.casts.remove_all(Term::within(database));

@@ -93,7 +93,7 @@ kinds! {
     "comment" comments, "type" types, "collation" collations, "routine" routines, "operator" operators, "cast" casts, "database" databases,
     "role" roles, "rights" rights, "login_settings" login_settings, "default_privileges" default_privileges, "policy" policies,
     "statistics" statistics, "coordinator" coordinators, "plan" plans, "steps" steps, "handover" handovers, "former" formers,
-    "hold" holds, "restore" restores
+    "hold" holds, "restore" restores, "extension" extensions, "text_search" text_search
 }
 
 fn between(from: &Contents, to: &Contents) -> Delta {

@@ -73,6 +73,14 @@ fn update_user_types(types: &mut Arc<UserTypes>, old: &Contents, new: &Contents)
         let named = |c: &Arc<CollationDefinition>| Some((schema_name(c.schema)?, Collation::intern(CollationDefinition::clone(c))));
         Arc::make_mut(types).set_collation(oid, new.collations.get(&oid).and_then(named));
     }
+    for oid in changed_or_within(&old.extensions, &new.extensions, &schemas) {
+        let installed = new.extensions.get(&oid).map(|found| (schema_name(found.schema).unwrap_or("pg_catalog"), found.extension));
+        Arc::make_mut(types).set_extension(oid, installed);
+    }
+    for oid in changed_or_within(&old.text_search, &new.text_search, &schemas) {
+        let object = new.text_search.get(&oid).and_then(|object| Some((schema_name(object.schema)?, Arc::clone(object))));
+        Arc::make_mut(types).set_search_object(oid, object);
+    }
     for oid in changed_or_within(&old.tables, &new.tables, &schemas).into_iter().chain(changed_or_within(&old.views, &new.views, &schemas))
     {
         Arc::make_mut(types).set_relation(oid, row_types::of_relation(new, oid));
@@ -94,6 +102,8 @@ fn changes_shared_definitions(old: &Contents, new: &Contents) -> bool {
     let is_row_type = |relation: &Oid| old.uses_row_type(*relation) || new.uses_row_type(*relation);
     new.types.differs_from(&old.types)
         || new.collations.differs_from(&old.collations)
+        || new.extensions.differs_from(&old.extensions)
+        || new.text_search.differs_from(&old.text_search)
         || new.routines.differs_from(&old.routines)
         || new.operators.differs_from(&old.operators)
         || new.casts.differs_from(&old.casts)

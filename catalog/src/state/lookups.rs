@@ -6,6 +6,8 @@ use std::sync::Arc;
 use common::collations::CollationDefinition;
 use common::ids::{GroupId, Oid};
 use common::user_types::UserType;
+use common::user_types::extensions::InstalledExtension;
+use common::user_types::text_search::SearchObject;
 
 use crate::objects::operators::Operator;
 use crate::objects::policies::Policy;
@@ -106,6 +108,16 @@ impl CatalogState {
     /// A user-defined operator by oid.
     pub fn operator(&self, oid: Oid) -> Option<&Arc<Operator>> {
         self.contents().operators.get(&oid)
+    }
+
+    /// The extensions that were created, by oid.
+    pub fn extensions(&self) -> impl Iterator<Item = &Arc<InstalledExtension>> {
+        self.contents().extensions.values()
+    }
+
+    /// The user-defined text search configurations and dictionaries, by oid.
+    pub fn search_objects(&self) -> impl Iterator<Item = &Arc<SearchObject>> {
+        self.contents().text_search.values()
     }
 
     /// A user-defined collation by oid.

@@ -83,7 +83,8 @@ fn of_database(part: &Contents, old: &Contents, new: &Contents, database: Oid) -
         )*};
     }
     keep!(schemas, casts, default_privileges if object: object.database == database);
-    keep!(tables, indexes, sequences, views, types, collations, routines, operators, statistics if object: is_here(object.schema));
+    keep!(extensions if object: object.database == database);
+    keep!(tables, indexes, sequences, views, types, collations, text_search, routines, operators, statistics if object: is_here(object.schema));
     let mut maps = part.maps.clone();
     let storages = next.changed_storages(part);
     maps.copy_from(&new.maps, new.maps.changed_keys(&old.maps).chain(&storages), |map| next.table_of_storage(map.relation).is_some());

@@ -119,7 +119,7 @@ pub(crate) fn forget_dropped(next: &mut Contents, start: &Contents) {
     macro_rules! keys {
         ($($field:ident),*) => { $(changed.extend(next.$field.changed_keys(&start.$field));)* };
     }
-    keys!(tables, indexes, sequences, views, schemas, routines, types, collations, operators, databases, rights);
+    keys!(tables, indexes, sequences, views, schemas, routines, types, collations, extensions, text_search, operators, databases, rights);
     // An object may have been created and dropped since.
     changed.extend(next.policies.differences(&start.policies).filter_map(|policy| Some(policy.new?.table)));
     changed.extend(next.default_privileges.differences(&start.default_privileges).filter_map(|defaults| Some(defaults.new?.schema)));
@@ -143,6 +143,8 @@ fn is_there(contents: &Contents, oid: Oid) -> bool {
         || contents.routines.contains_key(&oid)
         || contents.types.contains_key(&oid)
         || contents.collations.contains_key(&oid)
+        || contents.extensions.contains_key(&oid)
+        || contents.text_search.contains_key(&oid)
         || contents.operators.contains_key(&oid)
         || contents.databases.contains_key(&oid)
 }

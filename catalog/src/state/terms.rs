@@ -6,6 +6,8 @@
 use common::collations::CollationDefinition;
 use common::ids::{Oid, RelationId, TransactionId};
 use common::user_types::UserType;
+use common::user_types::extensions::InstalledExtension;
+use common::user_types::text_search::SearchObject;
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -198,6 +200,18 @@ impl Indexed for Operator {
 }
 
 impl Indexed for CollationDefinition {
+    fn terms(&self) -> Vec<Term> {
+        named(self.schema, &self.name)
+    }
+}
+
+impl Indexed for InstalledExtension {
+    fn terms(&self) -> Vec<Term> {
+        vec![Term::within(self.schema), Term::within(self.database)]
+    }
+}
+
+impl Indexed for SearchObject {
     fn terms(&self) -> Vec<Term> {
         named(self.schema, &self.name)
     }

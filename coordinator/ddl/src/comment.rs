@@ -10,6 +10,7 @@ use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::built_in::lookup;
+use schema::built_in::objects;
 use schema::names::{folded, split_name};
 use sqlparser::ast::{CommentObject, ObjectName, Statement};
 use syntax::statement::object::ObjectStatement;
@@ -66,7 +67,8 @@ async fn on_constraint(
     for _ in 0..ATTEMPTS_MAX {
         let around = DdlContext::of(session);
         let object = if of_domain { of_domain_named(&around, name, constraint)? } else { of_table(&around, name, constraint)? };
-        if propose(session, around.state.version(), &[change(object, 0, text)]).await?.is_some() {
+        let column = if objects::by_oid(&around.state, object).is_some() { objects::KEY_CONSTRAINT } else { 0 };
+        if propose(session, around.state.version(), &[change(object, column, text)]).await?.is_some() {
             return Ok(StatementResult::Command("COMMENT".into()));
         }
     }
@@ -164,13 +166,6 @@ fn target(around: &DdlContext, kind: CommentObject, name: &ObjectName) -> Result
             Some(own) if around.user_type(name)?.is_none() => whole(own),
             _ => whole(around.existing_type(name)?.oid),
         },
-        CommentObject::Extension => {
-            let name = split_name(name)?.1;
-            match lookup::EXTENSIONS.iter().any(|(known, ..)| *known == name) {
-                true => Ok(None),
-                false => Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist"))),
-            }
-        }
         CommentObject::Database | CommentObject::Role | CommentObject::User => Ok(None),
         other => Err(Report::unsupported(format!("COMMENT ON {other}"))),
     }

@@ -7,17 +7,23 @@
 //! | --- | --- |
 //! | `foreign_key` | resolving FOREIGN KEY constraints |
 //! | `storage_parameters`, `split_points` | partitioning as given in `WITH (…)`; the bounds of the initial partitions |
+//! | `exclusion` | EXCLUDE constraints |
+//! | `inverted` | which indexes have entries of tokens |
+//! | `partition_triggers` | the copies of row triggers in partitions |
 //! | `partition_key` | the key of a declaratively partitioned table |
 //! | `partition_policy` | who decides the number of partitions |
 //! | `ignored_options` | PostgreSQL's storage and planner options, which are checked and have no effect |
 
 pub(crate) mod draft;
+mod exclusion;
 pub(crate) mod foreign_key;
 pub(crate) mod ignored_options;
+pub(crate) mod inverted;
 pub(crate) mod like;
 pub(crate) mod of_type;
 pub(crate) mod partition_key;
 pub(crate) mod partition_policy;
+pub(crate) mod partition_triggers;
 pub(crate) mod split_points;
 pub(crate) mod storage_parameters;
 pub(crate) mod switches;

@@ -3,6 +3,7 @@
 //! There is one file for each kind of object that others depend on: relations, columns, unique keys, routines and types.
 
 pub(crate) mod column_dependents;
+pub(crate) mod extension_dependents;
 pub(crate) mod key_dependents;
 pub(crate) mod relation_dependents;
 pub(crate) mod routine_dependents;

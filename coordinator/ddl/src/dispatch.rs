@@ -20,6 +20,7 @@ use syntax::statement::role::RoleStatement;
 
 use crate::change::name_locks;
 use crate::change::transaction::{end_alone, refuse_in_block};
+use crate::database::extension;
 use crate::database::schemas::{create_schema_with, rename_schema};
 use crate::dispatch::drop_owned::drop_objects;
 use crate::index::create_index;
@@ -159,6 +160,7 @@ async fn execute_object_open(session: &mut SessionState, statement: &ObjectState
             roles::execute(session, statement).await
         }
         ObjectStatement::Statistics(statement) => statistics::execute(session, statement).await,
+        ObjectStatement::Extension(statement) => extension::execute(session, statement).await,
         ObjectStatement::Trigger(statement) => trigger::execute(session, statement).await,
         ObjectStatement::Refresh { name, with_data } => materialized::refresh(session, name, *with_data).await,
         ObjectStatement::CommentOnTrigger { .. }

@@ -2,10 +2,8 @@
 //!
 //! `create_index` describes the steps of a build, which `reindex` repeats for a copy. `transactional_build` writes the entries inside the open
 //! transaction when nobody else can write the table. `partition_indexes` relates the indexes of a partitioned table to those of its partitions.
-//! `inverted` tells which GIN indexes get entries. `placement` changes the scope or maintenance of an index, and `progress` shows a build.
 
 pub(crate) mod create_index;
-mod inverted;
 pub(crate) mod partition_indexes;
 pub(crate) mod placement;
 mod progress;

@@ -15,7 +15,7 @@
 //! | `index/` | CREATE INDEX, REINDEX |
 //! | `table/` | CREATE TABLE, the actions of ALTER TABLE, TRUNCATE |
 //! | `view/`, `user_type/`, `maintenance` | views; types, domains and collations; VACUUM and similar commands |
-//! | `database/` | databases, schemas, extensions |
+//! | `database/` | databases, schemas, extensions, text search objects |
 //! | `dispatch/` | the entry points, and statements that apply to many kinds of object, such as DROP |
 //!
 //! # Invariants
@@ -57,7 +57,6 @@ mod user_type;
 mod view;
 
 pub use database::databases::execute as execute_database;
-pub use database::extension::{create as create_extension, drop as drop_extension};
 pub use dispatch::{execute, execute_object};
 pub use index::reindex::{fill_index, unfilled_indexes};
 pub use maintenance::execute as execute_maintenance;

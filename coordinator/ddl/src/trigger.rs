@@ -1,5 +1,7 @@
 //! CREATE, ALTER and DROP TRIGGER. A trigger is a part of its table's definition; who writes the table without knowing it is refused.
 
+use crate::definition::partition_triggers;
+use catalog::objects::triggers::SEARCH_TRIGGERS;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
@@ -59,11 +61,15 @@ pub(crate) async fn execute(session: &mut SessionState, statement: &TriggerState
             return done();
         }
         table.triggers = triggers;
-        if table.is_divided() && table.triggers.iter().any(|trigger| trigger.is_row && !trigger.is_of_key()) {
-            return Err(Report::unsupported("a trigger FOR EACH ROW on a partitioned table"));
+        if table.is_divided() && table.triggers.iter().any(|trigger| trigger.is_row && trigger.has_transition_tables()) {
+            return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("\"{}\" is a partitioned table", table.name))
+                .with_detail("ROW triggers with transition tables are not supported on partitioned tables."));
         }
         let epochs = with_next_epochs(&around.state, &old)?;
         if propose(session, around.state.version(), &[Change::AlterTable(table), Change::PutPartitionMap(epochs)]).await?.is_some() {
+            if old.is_divided() {
+                partition_triggers::spread(session, old.oid).await?;
+            }
             return done();
         }
     }
@@ -85,7 +91,8 @@ pub(crate) async fn switch(session: &mut SessionState, oid: Oid, which: &Trigger
         let named =
             if let TriggerChoice::Named(name) = which { Some(place_of(&table.name, &table.triggers, &folded(name))?) } else { None };
         for (at, trigger) in table.triggers.iter_mut().enumerate() {
-            if named.map_or(*which == TriggerChoice::All || !trigger.is_of_key(), |named| named == at) {
+            let is_exclusion = table.uniques.iter().any(|unique| unique.oid == trigger.oid && unique.is_exclusion());
+            if !is_exclusion && named.map_or(*which == TriggerChoice::All || !trigger.is_of_key(), |named| named == at) {
                 (trigger.is_enabled, trigger.firing) = (is_enabled, firing);
             }
         }
@@ -176,6 +183,11 @@ async fn change(
     match statement {
         TriggerStatement::Create(create) => add(session, around, owner, triggers, create).await?,
         TriggerStatement::Drop { if_exists, name, .. } => match place_of(&owner.name, triggers, &folded(name)) {
+            Ok(at) if triggers[at].parent.is_some() => {
+                let message =
+                    format!("cannot drop trigger {name} on table {} because a trigger of its partitioned table requires it", owner.name);
+                return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
+            }
             Ok(at) => drop(triggers.remove(at)),
             Err(_) if *if_exists => {
                 let message = format!("trigger \"{}\" for relation \"{}\" does not exist, skipping", folded(name), owner.name);
@@ -271,6 +283,7 @@ async fn add(
         is_instead: create.timing == TriggerTiming::InsteadOf,
         old_table,
         new_table,
+        parent: None,
         constraint: create.constraint.map(|(is_deferrable, initially_deferred)| ConstraintTiming { is_deferrable, initially_deferred }),
     });
     Ok(())
@@ -375,7 +388,12 @@ fn names_row(condition: &Expr, row: &str) -> bool {
 
 fn function_of(around: &DdlContext, name: &ObjectName) -> Result<Oid, Report> {
     let wanted = RoutineName { name: name.clone(), arguments: Some(Vec::new()) };
-    let found = find_routine(around, RoutineWord::Function, &wanted)?;
+    let (schema, bare) = schema::names::split_name(name)?;
+    let built_in = SEARCH_TRIGGERS.iter().find(|known| known.1 == bare && schema.as_ref().is_none_or(|schema| schema == "pg_catalog"));
+    let found = match (find_routine(around, RoutineWord::Function, &wanted), built_in) {
+        (Err(_), Some((oid, _))) => return Ok(*oid),
+        (found, _) => found?,
+    };
     if found.result != RoutineType::Pseudo("trigger".to_owned()) {
         let message = format!("function {} must return type trigger", found.name);
         return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message));

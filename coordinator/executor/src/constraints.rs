@@ -4,6 +4,7 @@
 //! - `unique_keys`: finds and locks the row that holds a unique key, for ON CONFLICT and deferrable keys.
 //! - [`set_constraints`]: SET CONSTRAINTS.
 
+pub mod exclusion;
 pub mod foreign_keys;
 pub mod set_constraints;
 pub mod unique_keys;

@@ -137,6 +137,7 @@ async fn execute_once(
     origin: Origin,
 ) -> Result<StatementResult, Report> {
     cursors::statements::check(session, prepared)?;
+    session.statement.stamp = prepared.bound.stamps_rows.then(|| session.transaction_stamp());
     // Only the point path looks into the transaction's write buffer.
     session.statement.may_buffer = origin == Origin::Client && prepared.bound.locking.is_empty() && !prepared.bound.calls_routines;
     if let Some(point) = prepared.point.as_ref().filter(|_| session.statement.may_buffer)

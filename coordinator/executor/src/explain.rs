@@ -60,6 +60,7 @@ pub(crate) async fn execute(
         parameters: prepared.bound.parameters.clone(),
         accesses: Accesses::default(),
         calls_routines: prepared.bound.calls_routines,
+        stamps_rows: prepared.bound.stamps_rows,
     };
     let point = PointPlan::plan(&bound, &prepared.view, &session.expression_settings())?.filter(|point| point.target().is_some());
     let text = match (point, source(statement)) {

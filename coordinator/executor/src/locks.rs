@@ -4,6 +4,7 @@
 //! - `for_update`: queries with FOR UPDATE and its weaker forms. Each runs before the statement that contains it.
 //! - [`lock_table`]: LOCK TABLE, and the same locks for DDL.
 
+pub(crate) mod called_locking;
 pub(crate) mod for_update;
 pub mod lock_rows;
 pub mod lock_table;

@@ -127,12 +127,21 @@ impl Prepared {
 
     /// The same with rows filled into the plans of the statement.
     pub fn with_statement(&self, statement: BoundStatement) -> Self {
+        self.derived(statement, Arc::clone(&self.row_plans))
+    }
+
+    /// The same statement without the plans that are kept with it, for plans that differ from its own only in their constants.
+    pub(crate) fn without_plans(&self) -> Self {
+        self.derived(self.bound.statement.clone(), Arc::default())
+    }
+
+    fn derived(&self, statement: BoundStatement, row_plans: Arc<RowPlanCache>) -> Self {
         let bound = Bound { statement, locking: Vec::new(), ..self.bound.clone() };
         let binding = Binding {
             statement: self.statement.clone(),
             bound,
             point: None,
-            row_plans: Arc::clone(&self.row_plans),
+            row_plans,
             has_consequences: self.has_consequences,
             role: self.role,
             denied: None,

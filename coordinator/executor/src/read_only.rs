@@ -96,6 +96,7 @@ fn object_command(statement: &ObjectStatement) -> Option<String> {
             StatisticsStatement::Comment { .. } => "COMMENT".into(),
             _ => "ALTER STATISTICS".into(),
         },
+        ObjectStatement::Extension(statement) => statement.tag(),
         ObjectStatement::Role(statement) => role_command(statement).into(),
         ObjectStatement::SetConstraints { .. } => return None,
     })
@@ -140,7 +141,6 @@ fn utility_command(tree: &Statement) -> Option<&'static str> {
         Statement::CreateSchema { .. } => "CREATE SCHEMA",
         Statement::CreateView { .. } => "CREATE VIEW",
         Statement::CreateSequence { .. } => "CREATE SEQUENCE",
-        Statement::CreateExtension(_) => "CREATE EXTENSION",
         Statement::CreateRole { .. } => "CREATE ROLE",
         Statement::Drop { object_type, .. } => match object_type {
             ObjectType::Table => "DROP TABLE",

@@ -3,8 +3,14 @@
 
 pub mod expression;
 
+use crate::hosts::Running;
+use crate::locks::called_locking;
+use common::ids::FIRST_USER_OID;
+use functions::answers::Answers;
+use schema::target_table::TargetTable;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use types::format_settings::FormatSettings;
 
 use common::datum::Datum;
 use common::error::Report;
@@ -113,12 +119,44 @@ pub async fn serve(session: &mut SessionState, batches: ResultStream, mut calls:
     }
 }
 
+/// Runs a user-defined function, or a locking query of the statement.
+fn call<'a>(session: &'a mut SessionState, invocation: &'a Invocation, arguments: Vec<Datum>) -> Running<'a, Datum> {
+    Box::pin(async move {
+        match invocation.oid < FIRST_USER_OID {
+            true => called_locking::call(session, invocation, arguments).await,
+            false => Arc::clone(&session.hosts.routines).call(session, invocation, arguments).await,
+        }
+    })
+}
+
 /// Runs a function for the arguments of several rows.
 pub(crate) async fn run_for_rows(session: &mut SessionState, invocation: &Invocation, rows: Vec<Vec<Datum>>) -> Result<Vec<Datum>, Report> {
-    let host = Arc::clone(&session.hosts.routines);
     let mut answers = Vec::with_capacity(rows.len());
     for row in rows {
-        answers.push(host.call(session, invocation, row).await?);
+        answers.push(call(session, invocation, row).await?);
     }
     Ok(answers)
+}
+
+/// Runs a step of writing a row, and the user-defined functions that the table's definition calls in it.
+pub async fn answering<T>(
+    session: &mut SessionState,
+    target: &TargetTable,
+    mut step: impl FnMut(&FormatSettings) -> Result<T, Report>,
+) -> Result<T, Report> {
+    if !target.calls_routines {
+        return step(session.settings.format());
+    }
+    let mut answers = Answers::default();
+    loop {
+        let done = answers.during(|| step(session.settings.format()));
+        let Some(call) = answers.take_missing() else { return done };
+        let result = Arc::clone(&session.hosts.routines).call(session, &call.0, call.1.clone()).await?;
+        answers.add(call, result);
+    }
+}
+
+/// Fills in the generated columns of a visible row, and checks it.
+pub(crate) async fn complete_row(session: &mut SessionState, target: &TargetTable, visible: &mut [Datum]) -> Result<(), Report> {
+    answering(session, target, |format| target.generate(visible).and_then(|()| target.check(visible, format))).await
 }

@@ -76,6 +76,7 @@ impl Conversion<'_> {
             Scalar::Text
             | Scalar::Varchar
             | Scalar::Bpchar
+            | Scalar::Citext
             | Scalar::Name
             | Scalar::Unknown
             | Scalar::Enum(_)

@@ -18,8 +18,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use binder::bound::{BoundStatement, ConflictAction};
+use catalog::objects::View;
 use catalog::objects::triggers::Trigger;
-use catalog::objects::{Table, View};
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
@@ -99,7 +99,7 @@ pub struct Written {
     is_named: bool,
 }
 
-/// Whether a statement writes a table that has triggers.
+/// Whether a statement writes a table that has triggers, or whose definition calls user-defined functions.
 pub(crate) fn concern(statement: &BoundStatement, view: &SchemaView, settings: &SessionSettings) -> Result<bool, Report> {
     Ok(!written(statement, view, settings)?.is_empty())
 }
@@ -121,9 +121,10 @@ fn written(statement: &BoundStatement, view: &SchemaView, settings: &SessionSett
             }
             return Ok(());
         };
-        let has_triggers = |member: &&Arc<Table>| !member.triggers.is_empty() || watchers(view.state(), member).next().is_some();
-        for member in std::iter::once(&named).chain(&heirs).filter(has_triggers) {
-            let Some(target) = view.target_table(member.oid, settings)? else { continue };
+        for member in std::iter::once(&named).chain(&heirs) {
+            let target = view.target_table(member.oid, settings)?;
+            let runs_functions = |target: &Arc<TargetTable>| !member.triggers.is_empty() || target.is_watched || target.calls_routines;
+            let Some(target) = target.filter(runs_functions) else { continue };
             let place = |name: &String| member.visible_columns().position(|column| column.name == *name);
             let names: Vec<&String> = named.visible_columns().map(|column| &column.name).collect();
             for (event, assigned) in events {

@@ -22,7 +22,7 @@ use common::types::SqlType;
 use common::user_types::DomainCheck;
 use executor::read_only;
 use schema::built_in::objects::{self, ListedIndex};
-use schema::built_in::{self, definitions, pg_type};
+use schema::built_in::{self, pg_type};
 use schema::names;
 use schema::privileges::{check_sequence as check_sequence_privileges, row_security};
 use types::text::quoting::quote_ident;
@@ -57,7 +57,7 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result
         "pg_get_userbyid" => Ok(Datum::Text(user(system, args.oid(0)?))),
         "format_type" => {
             let oid = Oid(args.oid(0)?);
-            Ok(text(pg_type::by_oid(oid).map(|ty| quote_ident(ty.name)).or_else(|| system.user_type_name(oid))))
+            Ok(text(system.user_type_name(oid).or_else(|| pg_type::by_oid(oid).map(|ty| quote_ident(ty.name)))))
         }
         "oidvectortypes" => Ok(type_names(system, args.value(0))),
         "pg_get_expr" => stored_expression(system, &args),
@@ -80,7 +80,7 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result
             Ok(if standing.is_called { Datum::Int8(standing.last) } else { Datum::Null })
         }
         "pg_get_indexdef" => index_definition(system, &args),
-        "obj_description" => Ok(comment(system, args.oid(0)?, 0)),
+        "obj_description" => object_comment(system, &args),
         "col_description" => Ok(comment(system, args.oid(0)?, args.int4(1)?)),
         "pg_get_viewdef" => view_definition(system, &args),
         _ if name.contains("pg_partition_") => Ok(about_partitions(system, name, Oid(args.oid(0)?))),
@@ -90,6 +90,9 @@ pub(super) fn call(system: &SystemContext, name: &str, args: &[Datum]) -> Result
         _ if name.starts_with("pg_get_function") => Ok(text(about_function(system, name, Oid(args.oid(0)?)))),
         "pg_describe_object" => Ok(text(descriptions::describe(system, Oid(args.oid(0)?), Oid(args.oid(1)?), args.int4(2)?))),
         "pg_sequence_parameters" => sequence_parameters(system, Oid(args.oid(0)?)),
+        _ if name.starts_with("pg_ts_") => {
+            Ok(rows::pg_catalog::extensions::is_visible(system, Oid(args.oid(0)?)).map_or(Datum::Null, Datum::Bool))
+        }
         _ if name.ends_with("_is_visible") => Ok(rows::pg_catalog::types::is_known(name, args.oid(0)?).map_or(Datum::Null, Datum::Bool)),
         "current_setting" | "set_config" | "pg_postmaster_start_time" | "pg_conf_load_time" => server::call(system, name, &args),
         "pg_notify" | "set_of_pg_listening_channels" | "pg_notification_queue_usage" => server::notification_call(system, name, &args),
@@ -114,7 +117,7 @@ fn other_object(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Opt
     Some(match name {
         "pg_get_statisticsobjdef" => about_statistics(rows::pg_catalog::statistics::definition),
         "pg_get_statisticsobjdef_columns" => about_statistics(rows::pg_catalog::statistics::columns),
-        "pg_get_partkeydef" => of_table(&|table| definition_text::partition_key(table)),
+        "pg_get_partkeydef" => of_table(&|table| definition_text::partition_key(system, table)),
         "pg_get_partition_constraintdef" => of_table(&|table| partition_constraint::definition(system, table)),
         "pg_identify_object_as_address" => identities::identify_as_address(system, args),
         "pg_identify_object" => identities::identify(system, args),
@@ -122,6 +125,7 @@ fn other_object(system: &SystemContext, name: &str, args: &Arguments<'_>) -> Opt
         "inet_client_addr" | "inet_client_port" | "inet_server_addr" | "inet_server_port" => {
             Ok(server::address(system, name).unwrap_or(Datum::Null))
         }
+        "pg_show_all_settings" => Ok(Datum::Array(rows::pg_catalog::activity::settings(system).into_iter().flatten().collect())),
         "pg_get_keywords" => Ok(server::keywords()),
         "pg_get_catalog_foreign_keys" => Ok(server::catalog_foreign_keys(system)),
         "pg_settings_get_flags" => args.text(0).map(|name| server::setting_flags(system, name)),
@@ -255,6 +259,12 @@ fn text(value: Option<String>) -> Datum {
     value.map_or(Datum::Null, Datum::Text)
 }
 
+fn object_comment(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum, Report> {
+    let object = args.oid(0)?;
+    let is_key = args.text(1).is_ok_and(|class| class == "pg_constraint") && objects::by_oid(&system.catalog, Oid(object)).is_some();
+    Ok(comment(system, object, if is_key { objects::KEY_CONSTRAINT.into() } else { 0 }))
+}
+
 fn user(system: &SystemContext, oid: u32) -> String {
     roles::role_name(&system.catalog, Oid(oid)).unwrap_or_else(|| format!("unknown (OID={oid})"))
 }
@@ -349,7 +359,10 @@ fn constraint_definition(system: &SystemContext, args: &Arguments<'_>) -> Result
         }
         Some(Constraint::Unique(table, unique)) => {
             let index = if let Enforcement::Index(oid) = unique.enforced_by { system.catalog.index(oid) } else { None };
-            let mut text = definition_text::unique(table, unique.is_primary, &unique.columns, index.as_deref());
+            let mut text = match index.as_deref().filter(|_| unique.is_exclusion()) {
+                Some(index) => definition_text::exclusion(system, table, index, &unique.operators, args.is_true(1)),
+                None => definition_text::unique(table, unique.is_primary, &unique.columns, index.as_deref()),
+            };
             if let Some(timing) = table.timing_of(unique) {
                 text.push_str(if timing.initially_deferred { " DEFERRABLE INITIALLY DEFERRED" } else { " DEFERRABLE" });
             }
@@ -414,7 +427,10 @@ fn serial_sequence(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum
     let oid = named_relation(system, name)?;
     let known = match system.catalog.table(oid) {
         Some(table) => table.column_named(column).is_some(),
-        None => definitions::by_oid(oid).is_some_and(|relation| relation.columns.iter().any(|c| c.name == column)),
+        None => {
+            system.catalog.view(oid).is_some_and(|view| view.columns.iter().any(|(name, _)| name == column))
+                || built_in::lookup::column_names(&system.catalog, oid).iter().any(|(_, name)| name == column)
+        }
     };
     if known {
         let attnum = system.catalog.table(oid).and_then(|t| t.column_named(column).map(|c| c.attnum));

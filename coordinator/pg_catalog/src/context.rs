@@ -1,5 +1,6 @@
 //! What the system views and the functions that read the catalog know of the session, and how it resolves names of relations and types.
 
+use binder::expr::type_name::STANDARD_DOMAINS;
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
@@ -7,7 +8,9 @@ use catalog::state::CatalogState;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use common::types::SqlType;
 use common::user_types::UserType;
+use common::user_types::extensions::Extension;
 use datafusion::logical_expr::LogicalPlan;
 use executor::cursors::Cursors;
 use executor::hosts::StatementRunner;
@@ -17,7 +20,7 @@ use executor::session::prepared_statements::PreparedStatements;
 use functions::context::SessionSettings;
 use query::context::StatementContext;
 use rpc::locks::LockWait;
-use schema::built_in::{lookup, objects};
+use schema::built_in::{definitions, lookup, objects};
 use schema::names;
 use schema::schema_view::{SchemaView, SystemCatalog};
 use schema::settings::Settings;
@@ -214,7 +217,10 @@ impl SystemContext {
         match binder::expr::type_name::sql_type(&written, &self.settings).map_err(|error| error.report()) {
             Ok(ty) => Ok(Some(ty.oid())),
             Err(error) if matches!(error.sqlstate, SqlState::UNDEFINED_OBJECT | SqlState::FEATURE_NOT_SUPPORTED) => {
-                Ok(lookup::own_type_named(text.trim().trim_start_matches("pg_catalog.").trim_matches('"')))
+                let name = text.trim().trim_start_matches("pg_catalog.").trim_matches('"');
+                let (schema, relation) = name.split_once('.').unwrap_or(("pg_catalog", name));
+                let row_type = || definitions::named(schema, relation).map(|relation| common::composites::row_type_oids(relation.oid).0);
+                Ok(lookup::own_type_named(name).or_else(row_type))
             }
             Err(error) => Err(error),
         }
@@ -237,6 +243,17 @@ impl SystemContext {
 
     /// The name of a type that a user made, as `format_type` prints it.
     pub(super) fn user_type_name(&self, oid: Oid) -> Option<String> {
+        if let Some((ty, extension)) = SqlType::from_oid(oid).and_then(|ty| Some((ty, Extension::of_type(ty.scalar)?))) {
+            let name = self.shown_in(self.settings.types.schema_of(extension)?, ty.scalar.internal_name());
+            return Some(if ty.is_array { name + "[]" } else { name });
+        }
+        if let Some((name, own, ..)) = STANDARD_DOMAINS.into_iter().find(|domain| domain.1 == oid || domain.1.0 - 1 == oid.0) {
+            return Some(self.shown_in("information_schema", name) + if own == oid { "" } else { "[]" });
+        }
+        if let Some(relation) = common::composites::relation_of_row_type(oid).and_then(definitions::by_oid) {
+            let name = self.shown_in(relation.schema.name, relation.name);
+            return Some(if oid == common::composites::row_type_oids(relation.oid).0 { name } else { name + "[]" });
+        }
         let (ty, is_array) = self.user_type(oid)?;
         let mut name = if self.is_user_type_visible(oid)? {
             quote_ident(&ty.name)
@@ -247,6 +264,11 @@ impl SystemContext {
             name.push_str("[]");
         }
         Some(name)
+    }
+
+    /// A name, with its schema unless that is in the search path.
+    pub(super) fn shown_in(&self, schema: &str, name: &str) -> String {
+        if self.search_path().contains(&schema) { quote_ident(name) } else { names::qualified(schema, name) }
     }
 
     pub(super) fn relation_name(&self, oid: Oid) -> Option<String> {

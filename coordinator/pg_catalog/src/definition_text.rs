@@ -213,6 +213,21 @@ pub(super) fn unique(table: &Table, is_primary: bool, columns: &[i16], index: Op
     format!("{kind} ({}){}", names(table, columns), include.unwrap_or_default())
 }
 
+/// `EXCLUDE USING gist (… WITH &&)`
+pub(super) fn exclusion(system: &SystemContext, table: &Table, index: &Index, operators: &[String], pretty: bool) -> String {
+    let method = index.method.as_deref().unwrap_or("btree");
+    let elements =
+        index.columns.iter().zip(operators).map(|(c, operator)| format!("{} WITH {operator}", column(system, table, c, method, pretty)));
+    let mut text = format!("EXCLUDE USING {method} ({})", elements.collect::<Vec<_>>().join(", "));
+    if !index.include.is_empty() {
+        text.push_str(&format!(" INCLUDE ({})", names(table, &index.include)));
+    }
+    if let Some(predicate) = &index.predicate {
+        text.push_str(&format!(" WHERE ({})", of_table(system, table, &predicate.text, None, pretty).text));
+    }
+    text
+}
+
 /// `CHECK ((…))`; with one pair of parentheses in pretty form.
 fn check(system: &SystemContext, rows: Rows<'_>, condition: &str, pretty: bool) -> String {
     format!("CHECK ({})", expression(system, rows, condition, None, pretty).text)
@@ -229,9 +244,11 @@ pub(super) fn table_check(system: &SystemContext, table: &Table, condition: &str
 }
 
 /// `RANGE (a, b)`
-pub(super) fn partition_key(table: &Table) -> Option<String> {
+pub(super) fn partition_key(system: &SystemContext, table: &Table) -> Option<String> {
     let key = table.partition_key.as_ref().filter(|key| key.is_divided)?;
-    Some(format!("{} ({})", key.strategy.keyword(), names(table, &key.columns)))
+    let parts = key.parts(table).into_iter();
+    let parts = parts.map(|part| if part.is_expression { computed(system, table, part.name, false) } else { quote_ident(part.name) });
+    Some(format!("{} ({})", key.strategy.keyword(), parts.collect::<Vec<_>>().join(", ")))
 }
 
 /// `FOREIGN KEY (…) REFERENCES … (…)`, with what differs from the defaults.
@@ -285,7 +302,8 @@ fn column(system: &SystemContext, table: &Table, column: &IndexColumn, method: &
     // The usual class of a type is not named.
     let is_usual = |class: &&str| !class.contains("pattern") && operator_classes::named(method, class).is_none_or(|class| class.is_default);
     if let Some(class) = column.operator_class.as_deref().filter(|class| !is_usual(class)) {
-        text.push_str(&format!(" {class}"));
+        let schema = operator_classes::named(method, class).and_then(|class| system.settings.types.schema_of(class.extension?));
+        text.push_str(&format!(" {}", schema.map_or_else(|| class.to_owned(), |schema| system.shown_in(schema, class))));
     }
     if column.descending {
         text.push_str(" DESC");

@@ -1,5 +1,6 @@
 //! Objects by name and names by oid: the input and output of `regclass`, `regtype` and the other object identifier types.
 
+use ::functions::resolve::{search_object_named, search_objects};
 use common::collations::{built_in, built_in_named};
 use common::error::Report;
 use common::ids::Oid;
@@ -33,6 +34,7 @@ impl ObjectNames for SystemContext {
             Scalar::Regoperator => signatures::operator_of_types(self, name)?,
             Scalar::Regtype => self.type_by_name(name)?,
             Scalar::Regcollation => self.collation_by_name(name)?,
+            Scalar::Regconfig | Scalar::Regdictionary => search_object_named(&self.settings, kind, name).ok(),
             _ => None,
         };
         Ok(found.map(|oid| oid.0))
@@ -44,7 +46,10 @@ impl ObjectNames for SystemContext {
             Scalar::Regclass => self.relation_name(oid),
             Scalar::Regnamespace => objects::schema_name(&self.catalog, oid).map(quote_ident),
             Scalar::Regrole => roles::role_name(&self.catalog, oid).map(|name| quote_ident(&name)),
-            Scalar::Regtype => self.user_type_name(oid).or_else(|| pg_type::pseudo_type_name(oid).map(quote_ident)),
+            Scalar::Regtype => self.user_type_name(oid).or_else(|| {
+                let element = pg_type::by_oid(oid).filter(|ty| ty.category == "A").and_then(|ty| pg_type::pseudo_type_name(ty.element));
+                element.map(|name| format!("{name}[]")).or_else(|| pg_type::pseudo_type_name(oid).map(quote_ident))
+            }),
             Scalar::Regproc => match self.catalog.routine(oid) {
                 Some(routine) => self.routine_name(routine),
                 None => functions::name(oid).map(str::to_owned),
@@ -53,6 +58,10 @@ impl ObjectNames for SystemContext {
             Scalar::Regoper => signatures::operator_text(self, oid, false),
             Scalar::Regoperator => signatures::operator_text(self, oid, true),
             Scalar::Regcollation => self.collation_name(oid),
+            Scalar::Regconfig | Scalar::Regdictionary => {
+                let (schema, object) = search_objects(&self.settings).find(|(_, object)| object.oid == oid)?;
+                Some(self.shown_in(schema, &object.name))
+            }
             _ => None,
         }
     }

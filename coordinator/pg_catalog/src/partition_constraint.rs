@@ -2,16 +2,18 @@
 //!
 //! The conditions are PostgreSQL's, in its order: of the outermost table first. Each is written plainly here, and shown as any expression of a table is.
 
+use catalog::objects::declarative_partitions::KeyPart;
+use schema::partition_routing::{key_parts, part_sql};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
 use binder::pinning::type_name;
+use catalog::objects::Table;
 use catalog::objects::declarative_partitions::{PartitionBound, PartitionStrategy, RangeEnd};
-use catalog::objects::{Column, Table};
 use common::datum::Datum;
 use common::types::Scalar;
 use types::format_settings::FormatSettings;
-use types::text::quoting::{quote_ident, quote_literal};
+use types::text::quoting::quote_literal;
 
 use crate::context::SystemContext;
 use crate::definition_text::of_table;
@@ -61,20 +63,20 @@ struct Level {
 }
 
 impl Level {
-    fn columns(&self) -> Vec<&Column> {
-        self.whole.partition_key.iter().flat_map(|key| &key.columns).filter_map(|attnum| self.whole.column(*attnum)).collect()
+    fn columns(&self) -> Vec<KeyPart<'_>> {
+        key_parts(&self.whole)
     }
 
     fn hash(&self) -> Option<String> {
         let PartitionBound::Hash { modulus, remainder } = self.bound else { return None };
-        let names: Vec<String> = self.columns().iter().map(|column| quote_ident(&column.name)).collect();
+        let names: Vec<String> = self.columns().iter().map(|column| part_sql(column)).collect();
         Some(format!("satisfies_hash_partition('{}'::oid, {modulus}, {remainder}, {})", self.whole.oid, names.join(", ")))
     }
 
     /// All of them hold.
     fn conditions(&self) -> Vec<String> {
         let columns = self.columns();
-        let Some(first) = columns.first().copied() else { return Vec::new() };
+        let Some(first) = columns.first() else { return Vec::new() };
         match &self.bound {
             PartitionBound::Hash { .. } => Vec::new(),
             PartitionBound::List(values) => listed(first, values.clone()),
@@ -112,12 +114,12 @@ fn all(parts: Vec<String>) -> String {
     if parts.is_empty() { "true".to_owned() } else { joined(parts, " AND ") }
 }
 
-fn whole_keys<'a>(columns: &'a [&'a Column]) -> impl Iterator<Item = String> + 'a {
-    columns.iter().map(|column| format!("{} IS NOT NULL", quote_ident(&column.name)))
+fn whole_keys<'a>(columns: &'a [KeyPart<'a>]) -> impl Iterator<Item = String> + 'a {
+    columns.iter().map(|column| format!("{} IS NOT NULL", part_sql(column)))
 }
 
 /// A value with its type, unless it shows that by itself.
-fn literal(value: &Datum, column: &Column) -> String {
+fn literal(value: &Datum, column: &KeyPart<'_>) -> String {
     let text = types::value::text_output::to_text(value, column.ty, &FormatSettings::default());
     match value {
         Datum::Int4(value) if column.ty.scalar == Scalar::Int4 && *value >= 0 => text,
@@ -127,8 +129,8 @@ fn literal(value: &Datum, column: &Column) -> String {
     }
 }
 
-fn listed(column: &Column, values: Vec<Datum>) -> Vec<String> {
-    let name = quote_ident(&column.name);
+fn listed(column: &KeyPart<'_>, values: Vec<Datum>) -> Vec<String> {
+    let name = part_sql(column);
     let (nulls, values): (Vec<Datum>, Vec<Datum>) = values.into_iter().partition(Datum::is_null);
     let values: Vec<String> = values.iter().map(|value| literal(value, column)).collect();
     let is_one = match values.as_slice() {
@@ -144,11 +146,11 @@ fn listed(column: &Column, values: Vec<Datum>) -> Vec<String> {
 }
 
 /// The conditions of both ends: equal columns at the beginning, and then one alternative for each further column that counts.
-fn within(columns: &[&Column], from: &[RangeEnd], to: &[RangeEnd]) -> Vec<String> {
+fn within(columns: &[KeyPart<'_>], from: &[RangeEnd], to: &[RangeEnd]) -> Vec<String> {
     let same = |(from, to): &(&RangeEnd, &RangeEnd)| matches!(from, RangeEnd::Value(_)) && from.compare_end(to).is_eq();
     let equal = from.iter().zip(to).take_while(same).count();
     let is = |place: usize, operator: &str, end: &RangeEnd| match end {
-        RangeEnd::Value(value) => Some(format!("{} {operator} {}", quote_ident(&columns[place].name), literal(value, columns[place]))),
+        RangeEnd::Value(value) => Some(format!("{} {operator} {}", part_sql(&columns[place]), literal(value, &columns[place]))),
         RangeEnd::Min | RangeEnd::Max => None,
     };
     let side = |ends: &[RangeEnd], (inside, at_end, unbounded): (&str, &str, &RangeEnd)| -> Option<String> {

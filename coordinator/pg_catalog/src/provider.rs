@@ -15,7 +15,6 @@ use common::datum::Datum;
 use common::error::SqlError;
 use common::types::{Scalar, SqlType};
 use datafusion::catalog::{Session, TableProvider};
-use datafusion::datasource::memory::MemorySourceConfig;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::{Expr, TableType};
 use datafusion::physical_plan::ExecutionPlan;
@@ -79,8 +78,7 @@ impl TableProvider for SystemView {
             RowSource::Asked(rows) => of(rows(reading).await, &wanted)?,
         };
         let batch = batch.slice(0, batch.num_rows().min(limit.unwrap_or(usize::MAX)));
-        let schema = batch.schema();
-        Ok(MemorySourceConfig::try_new_exec(&[vec![batch]], schema, None)?)
+        query::exec::system_rows::scan(self.relation.name, &batch)
     }
 }
 

@@ -87,6 +87,7 @@ fn table() -> Table {
             inheritance: Inheritance::default(),
         }],
         uniques: vec![UniqueConstraint {
+            operators: Vec::new(),
             oid: KEY,
             name: "t_pkey".into(),
             is_primary: true,
@@ -127,6 +128,7 @@ fn state() -> Arc<CatalogState> {
         predicate: None,
         nulls_not_distinct: false,
         damage: None,
+        is_ordered: false,
         method: None,
     };
     let worker = Worker { state: WorkerState::Down, ..Worker::new(WorkerId(1), "w1:7400".into(), 1) };

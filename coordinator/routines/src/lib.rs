@@ -6,7 +6,7 @@
 //! | file | contents |
 //! | --- | --- |
 //! | [`programs`] | a session's compiled functions; the executor's entry point |
-//! | `call`, `trigger`, [`inline`] | functions and procedures; trigger functions; DO |
+//! | `call`, `trigger`, `search_trigger`, [`inline`] | functions and procedures; trigger functions; the built-in triggers of text search; DO |
 //! | `aggregates` | user-defined aggregates, as generated PL/pgSQL |
 //! | `instance`, `names`, `slots` | the types of variables, their names in SQL, and their values |
 //! | `interpreter` | statements |
@@ -35,5 +35,6 @@ mod messages;
 mod names;
 pub mod programs;
 mod returned;
+mod search_trigger;
 mod slots;
 mod trigger;

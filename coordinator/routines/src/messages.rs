@@ -1,7 +1,7 @@
 //! RAISE and ASSERT.
 
 use common::datum::Datum;
-use common::error::{Report, Severity};
+use common::error::{Report, Routine, Severity};
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use plpgsql::conditions;
@@ -30,7 +30,7 @@ impl Interpreter<'_> {
             Raised::Message { format, arguments } => (None, Some(self.formatted(format, arguments).await?), None),
             Raised::Condition(code, name) => (Some(*code), None, Some(name.clone())),
         };
-        let mut report = Report::new(SqlState::RAISE_EXCEPTION, "");
+        let mut report = Report { routine: Some(Routine::Raise), ..Report::new(SqlState::RAISE_EXCEPTION, "") };
         let mut seen = Vec::new();
         for (option, value) in &raise.options {
             let given_before = match option {

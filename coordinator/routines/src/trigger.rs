@@ -1,5 +1,6 @@
 //! Functions of triggers: NEW, OLD and TG_… are variables of theirs, and what they return is the row that goes on.
 
+use catalog::objects::triggers::SEARCH_TRIGGERS;
 use std::sync::Arc;
 
 use common::composites::{RowDefinition, RowType};
@@ -19,6 +20,7 @@ use crate::evaluate;
 use crate::instance::Instance;
 use crate::interpreter::Interpreter;
 use crate::programs::Programs;
+use crate::search_trigger;
 use crate::slots::{Shape, Slot};
 
 /// The variables, in the order of [`slots`].
@@ -42,7 +44,8 @@ pub(super) struct ReadyTrigger {
     version: (CatalogVersion, u64),
     /// The row type of the table.
     row: SqlType,
-    function: Arc<Instance>,
+    /// `None` for one of [`SEARCH_TRIGGERS`].
+    function: Option<Arc<Instance>>,
     /// WHEN, as the body of a function.
     condition: Option<Arc<Instance>>,
 }
@@ -80,8 +83,9 @@ async fn run_here(programs: &Programs, session: &mut SessionState, firing: &Firi
     {
         return Ok(firing.new.or(firing.old).map(<[Datum]>::to_vec));
     }
+    let Some(function) = &ready.function else { return search_trigger::run(firing, ready.row, &session.expression_settings()).map(Some) };
     session.calls.trigger_depth += 1;
-    let returned = interpret(session, &ready.function, firing, (ready.row, ready.row)).await;
+    let returned = interpret(session, function, firing, (ready.row, ready.row)).await;
     session.calls.trigger_depth -= 1;
     match Slot::row(ready.row, &returned?)? {
         Slot::Row(_, values) => Ok(values),
@@ -142,8 +146,10 @@ fn ready(programs: &Programs, session: &mut SessionState, firing: &Firing<'_>) -
         return Ok(Arc::clone(known));
     }
     let missing = || Report::new(SqlState::UNDEFINED_FUNCTION, format!("function with OID {} does not exist", firing.trigger.function));
-    let routine = view.state().routine(firing.trigger.function).ok_or_else(missing)?;
-    if routine.language != "plpgsql" {
+    let routine = view.state().routine(firing.trigger.function);
+    let built_in = || SEARCH_TRIGGERS.iter().find(|known| known.0 == firing.trigger.function).map(|known| known.1);
+    let name = routine.map(|routine| routine.name.as_str()).or_else(built_in).ok_or_else(missing)?;
+    if let Some(routine) = routine.filter(|routine| routine.language != "plpgsql") {
         return Err(Report::unsupported(format!("a trigger function in the language {}", routine.language)));
     }
     let row = row_type(session, firing.relation)?;
@@ -158,8 +164,8 @@ fn ready(programs: &Programs, session: &mut SessionState, firing: &Firing<'_>) -
     let ready = Arc::new(ReadyTrigger {
         version,
         row,
-        function: instance(&routine.name, &routine.body, false)?,
-        condition: condition.map(|text| instance(&routine.name, &format!("BEGIN RETURN ({text}); END"), true)).transpose()?,
+        function: routine.map(|routine| instance(name, &routine.body, false)).transpose()?,
+        condition: condition.map(|text| instance(name, &format!("BEGIN RETURN ({text}); END"), true)).transpose()?,
     });
     programs.keep_trigger(firing.trigger.oid, &ready);
     Ok(ready)

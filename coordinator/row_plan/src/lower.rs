@@ -211,7 +211,7 @@ impl Lowering<'_> {
         };
         self.tables.push(oid);
         let mut slots = Vec::with_capacity(fields.len());
-        for field in fields.iter().take(places.len() + 2) {
+        for field in fields.iter().take(places.len() + 3) {
             let name = SlotName::Column { table: alias.clone(), column: field.name().clone() };
             slots.push(self.symbols.slots.add(field.data_type().clone(), name));
         }

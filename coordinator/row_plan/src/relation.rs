@@ -100,7 +100,7 @@ pub(crate) enum Item {
     },
 }
 
-/// A table, whose slots are its visible columns, its rows' keys and their versions.
+/// A table, whose slots are its visible columns, and its rows' keys, versions and `xmin`.
 #[derive(Clone, Debug)]
 pub(crate) struct TableItem {
     pub(crate) table: Arc<Table>,
@@ -118,8 +118,12 @@ impl TableItem {
         self.key_slot() + 1
     }
 
+    pub(crate) fn xmin_slot(&self) -> Slot {
+        self.key_slot() + 2
+    }
+
     pub(crate) fn slots(&self) -> std::ops::RangeInclusive<Slot> {
-        self.first..=self.version_slot()
+        self.first..=self.xmin_slot()
     }
 
     /// The slot of a place in the stored row, if that is visible.

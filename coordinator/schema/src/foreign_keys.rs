@@ -105,6 +105,12 @@ impl CompiledKey {
         })
     }
 
+    /// The referenced columns in the referenced table or a partition of it.
+    pub fn referenced_in(&self, table: &Table) -> Result<Vec<i16>, Report> {
+        let attnums = self.parent_columns.iter().map(|(_, name)| table.column_named(name).map(|column| column.attnum));
+        attnums.collect::<Option<_>>().ok_or_else(|| Report::internal("a partition lacks a referenced column"))
+    }
+
     /// The referencing values of a stored row.
     pub fn child_values(&self, stored: &[Datum]) -> Vec<Datum> {
         self.child_columns.iter().map(|(at, _)| stored[*at].clone()).collect()
@@ -221,9 +227,13 @@ impl TableKeys {
         for definition in &table.foreign_keys {
             keys.references.push(Arc::new(CompiledKey::new(state, table, definition, settings)?));
         }
-        for child in state.referencing(table.oid) {
-            for definition in child.foreign_keys.iter().filter(|key| key.referenced == table.oid) {
-                keys.referenced_by.push(Arc::new(CompiledKey::new(state, child, definition, settings)?));
+        // The rows of a partitioned table are in its partitions, which have copies of its foreign keys.
+        for (named, child) in state.referencing_rows_of(table).into_iter().filter(|(_, child)| !child.is_divided()) {
+            for definition in child.foreign_keys.iter().filter(|key| key.referenced == named) {
+                let mut key = CompiledKey::new(state, child, definition, settings)?;
+                let attnums = key.referenced_in(table)?;
+                key.parent_columns.iter_mut().zip(attnums).for_each(|((at, _), attnum)| *at = place(attnum));
+                keys.referenced_by.push(Arc::new(key));
             }
         }
         keys.references.sort_by_key(|key| key.definition.oid);
@@ -243,4 +253,17 @@ impl TableKeys {
         let concerns_parent = old.is_some() && self.referenced_by.iter().any(|key| key.parent_columns.iter().any(|(at, _)| changed(*at)));
         concerns_child || concerns_parent
     }
+}
+
+/// The name of the key or foreign key of `other` that says the same as one of `table`.
+pub fn same_key<'a>(table: &Table, name: &str, other: &'a Table) -> Option<&'a str> {
+    let names =
+        |table: &Table, attnums: &[i16]| -> Vec<String> { attnums.iter().filter_map(|a| Some(table.column(*a)?.name.clone())).collect() };
+    if let Some(key) = table.keys().find(|key| key.name == name) {
+        let found = other.keys().find(|own| own.is_primary == key.is_primary && names(other, &own.columns) == names(table, &key.columns));
+        return found.map(|own| own.name.as_str());
+    }
+    let key = table.foreign_keys.iter().find(|key| key.name == name)?;
+    let meaning = |table, key: &ForeignKey| (names(table, &key.columns), key.referenced, key.unique, key.on_delete, key.on_update);
+    other.foreign_keys.iter().find(|own| meaning(other, own) == meaning(table, key)).map(|own| own.name.as_str())
 }

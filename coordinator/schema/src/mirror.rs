@@ -2,6 +2,7 @@
 //!
 //! The mirror may not have a row yet. So nothing is demanded of it, and a row always comes with all its entries.
 
+use functions::context::SessionSettings;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -24,11 +25,11 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    pub(crate) fn of(state: &CatalogState, original: &Table) -> Result<Option<Self>, Report> {
+    pub(crate) fn of(state: &CatalogState, original: &Table, settings: &SessionSettings) -> Result<Option<Self>, Report> {
         let Some(table) = original.mirror().and_then(|mirror| state.table(mirror)) else { return Ok(None) };
         let cut = state.partition_map(table.storage).zip(state.bounds(table.storage));
         let (map, bounds) = cut.ok_or_else(|| Report::internal("a mirror has no partition map"))?;
-        Ok(Some(Self { sync_indexes: SyncIndex::all_of(state, &table)?, table, map, bounds }))
+        Ok(Some(Self { sync_indexes: SyncIndex::all_of(state, &table, settings)?, table, map, bounds }))
     }
 
     /// Where its rows go.

@@ -66,9 +66,12 @@ pub fn split(text: &str) -> Result<Vec<String>, Report> {
 
 /// An expression of an index as errors show it: in parentheses, unless it is a column or a call.
 pub fn index_expression_text(text: &str) -> String {
+    let mut parts = syntax::references::split_at_references(text).into_iter();
+    let start = parts.next().unwrap_or_default();
+    let plain: String = std::iter::once(start).chain(parts.map(|part| part.split_once("\".").map_or(part, |(_, name)| name))).collect();
     match syntax::parse::parse_expression(text) {
-        Ok(Expr::Identifier(_) | Expr::Function(_)) => text.to_owned(),
-        _ => format!("({text})"),
+        Ok(Expr::Identifier(_) | Expr::Function(_) | Expr::Extract { .. }) => plain,
+        _ => format!("({plain})"),
     }
 }
 

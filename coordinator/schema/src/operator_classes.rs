@@ -1,10 +1,15 @@
 //! Operator classes: over which types an index of an access method can be, by which names, with PostgreSQL's oids.
 
+use std::sync::LazyLock;
+
 use common::error::Report;
 use common::ids::Oid;
 use common::object_name;
 use common::sqlstate::SqlState;
-use common::types::{Scalar, Shape, SqlType};
+use common::types::{SCALARS, Scalar, Shape, SqlType};
+use common::user_types::extensions::{Extension, Extensions};
+
+use crate::built_in::functions::{WELL_FORMED, lines};
 
 /// What a class is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -14,6 +19,8 @@ pub enum Accepted {
     Enums,
     Ranges,
     Multiranges,
+    /// Arrays of ltree.
+    Paths,
 }
 
 impl Accepted {
@@ -25,17 +32,19 @@ impl Accepted {
             Self::Enums => Oid(3500),
             Self::Ranges => Oid(3831),
             Self::Multiranges => Oid(4537),
+            Self::Paths => Scalar::Ltree.array_oid(),
         }
     }
 
     fn takes(self, ty: SqlType) -> bool {
         match self {
             Self::Arrays => ty.is_array,
+            Self::Paths => ty.is_array && ty.scalar == Scalar::Ltree,
             _ if ty.is_array => false,
             Self::Enums => matches!(ty.scalar, Scalar::Enum(_)),
             Self::Ranges => matches!(ty.scalar, Scalar::Range(_)),
             Self::Multiranges => matches!(ty.scalar, Scalar::Multirange(_)),
-            Self::Type(scalar) => scalar == stored_as(ty.scalar),
+            Self::Type(scalar) => scalar == stored_as(ty.scalar) || scalar == ty.scalar,
         }
     }
 }
@@ -60,18 +69,24 @@ pub struct OperatorClass {
     pub family: Oid,
     pub accepted: Accepted,
     pub is_default: bool,
+    pub extension: Option<Extension>,
 }
 
 const fn class(oid: u32, method: &'static str, name: &'static str, family: u32, accepted: Accepted) -> OperatorClass {
-    OperatorClass { oid: Oid(oid), name, method, family: Oid(family), accepted, is_default: true }
+    OperatorClass { oid: Oid(oid), name, method, family: Oid(family), accepted, is_default: true, extension: None }
 }
 
 const fn other(class: OperatorClass) -> OperatorClass {
     OperatorClass { is_default: false, ..class }
 }
 
-/// All of them.
-pub const CLASSES: &[OperatorClass] = &[
+/// The built-in ones.
+const BUILT_IN: &[OperatorClass] = &[
+    class(10071, "btree", "tsvector_ops", 3626, Accepted::Type(Scalar::Tsvector)),
+    class(10072, "gist", "tsvector_ops", 3655, Accepted::Type(Scalar::Tsvector)),
+    class(10073, "gin", "tsvector_ops", 3659, Accepted::Type(Scalar::Tsvector)),
+    class(10074, "btree", "tsquery_ops", 3683, Accepted::Type(Scalar::Tsquery)),
+    class(10075, "gist", "tsquery_ops", 3702, Accepted::Type(Scalar::Tsquery)),
     class(1978, "btree", "int4_ops", 1976, Accepted::Type(Scalar::Int4)),
     class(1979, "btree", "int2_ops", 1976, Accepted::Type(Scalar::Int2)),
     class(1981, "btree", "oid_ops", 1989, Accepted::Type(Scalar::Oid)),
@@ -171,6 +186,21 @@ pub const CLASSES: &[OperatorClass] = &[
     class(10087, "spgist", "poly_ops", 5008, Accepted::Type(Scalar::Geometry(Shape::Polygon))),
 ];
 
+/// All of them. Each class of an extension is a family of its own.
+pub static CLASSES: LazyLock<Vec<OperatorClass>> = LazyLock::new(|| {
+    const FIRST: u32 = 15_030;
+    let of_extension = |(words, oid): (Vec<&'static str>, u32)| {
+        let [extension, method, name, ty, is_default] = words[..] else { unreachable!("{WELL_FORMED}") };
+        let accepted = match SCALARS.iter().find(|row| row.3 == ty) {
+            Some(row) => Accepted::Type(row.0),
+            None if ty == "anyenum" => Accepted::Enums,
+            None => Accepted::Paths,
+        };
+        OperatorClass { is_default: is_default == "t", extension: Extension::named(extension), ..class(oid, method, name, oid, accepted) }
+    };
+    BUILT_IN.iter().copied().chain(lines(include_str!("built_in/extension_classes.txt")).zip(FIRST..).map(of_extension)).collect()
+});
+
 /// The class that an index over a type has when none is named.
 pub fn default_of(method: &str, ty: SqlType) -> Option<&'static OperatorClass> {
     CLASSES.iter().find(|class| class.method == method && class.is_default && class.accepted.takes(ty))
@@ -182,20 +212,24 @@ pub fn named(method: &str, name: &str) -> Option<&'static OperatorClass> {
 }
 
 /// Whether an index of the method can be over a type, with the class that is named or the usual one.
-pub fn check(method: &str, name: Option<&str>, ty: SqlType) -> Result<(), Report> {
+pub fn check(method: &str, name: Option<&str>, ty: SqlType, extensions: Extensions) -> Result<(), Report> {
+    let is_there = |class: &OperatorClass| extensions.has(class.extension);
     let shown = ty.without_typmod();
     let Some(name) = name else {
-        if default_of(method, ty).is_some() {
+        if default_of(method, ty).is_some_and(is_there) {
             return Ok(());
         }
         let message = format!("data type {shown} has no default operator class for access method \"{method}\"");
         return Err(Report::new(SqlState::UNDEFINED_OBJECT, message)
             .with_hint("You must specify an operator class for the index or define a default operator class for the data type."));
     };
-    if CLASSES.iter().any(|class| class.method == method && class.name == name && class.accepted.takes(ty)) {
+    // A citext is a text to the classes of text.
+    let takes =
+        |class: &OperatorClass| class.accepted.takes(ty) || ty == Scalar::Citext.into() && class.accepted == Accepted::Type(Scalar::Text);
+    if CLASSES.iter().any(|class| class.method == method && class.name == name && takes(class) && is_there(class)) {
         return Ok(());
     }
-    if named(method, name).is_some() {
+    if named(method, name).is_some_and(is_there) {
         let message = format!("operator class \"{name}\" does not accept data type {shown}");
         return Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
     }

@@ -1,10 +1,12 @@
 //! Declarative partitions: which one a row goes to, whether it belongs where it is, and their bounds as SQL text.
 
+use query::row_expression::RowExpression;
+use query::stored_expression::{compiled, decode, places};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use catalog::objects::Table;
-use catalog::objects::declarative_partitions::{PartitionBound, PartitionKey, RangeEnd, RowKey};
+use catalog::objects::declarative_partitions::{KeyPart, PartitionBound, PartitionKey, RangeEnd, RowKey};
+use catalog::objects::{RowComputation, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
@@ -12,7 +14,7 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use types::format_settings::FormatSettings;
-use types::text::quoting::quote_literal;
+use types::text::quoting::{quote_ident, quote_literal};
 
 /// A partitioned table, as whoever writes to it sees it.
 pub struct PartitionRouter {
@@ -30,8 +32,28 @@ enum Share {
 struct KeyOfRows {
     table: Arc<Table>,
     key: PartitionKey,
-    /// Places of the key's columns in the rows.
+    /// Places in the rows of the columns that the key is made of.
     places: Vec<usize>,
+    /// For a key with expressions: the attnums of those columns, and the expressions over the table's stored row.
+    computed: Option<(Vec<i16>, Expressions)>,
+}
+
+type Expressions = Result<Vec<RowExpression>, Report>;
+
+/// The columns that a key is made of: its own, and those that its expressions read.
+pub fn read_columns(key: &PartitionKey) -> Vec<i16> {
+    let read = key.expressions.iter().filter_map(|expression| decode(&expression.code).ok()).flat_map(|expr| places(&expr));
+    key.columns.iter().copied().filter(|attnum| *attnum > 0).chain(read.filter_map(|at| i16::try_from(at + 1).ok())).collect()
+}
+
+/// The parts of a table's partition key.
+pub fn key_parts(table: &Table) -> Vec<KeyPart<'_>> {
+    table.partition_key.as_ref().map(|key| key.parts(table)).unwrap_or_default()
+}
+
+/// A part of a key as SQL.
+pub fn part_sql(part: &KeyPart<'_>) -> String {
+    if part.is_expression { format!("({})", part.name) } else { quote_ident(part.name) }
 }
 
 impl KeyOfRows {
@@ -39,15 +61,30 @@ impl KeyOfRows {
     fn new(table: &Arc<Table>, columns: &[String]) -> Option<Self> {
         let key = table.partition_key.clone().filter(|key| key.is_divided)?;
         let place = |attnum: &i16| columns.iter().position(|name| table.column(*attnum).is_some_and(|column| column.name == *name));
-        let places = key.columns.iter().map(place).collect::<Option<_>>()?;
-        Some(Self { table: Arc::clone(table), key, places })
+        let read = read_columns(&key);
+        let places = read.iter().map(place).collect::<Option<_>>()?;
+        let compile = |expression: &RowComputation| compiled(&decode(&expression.code)?, expression.ty, &table.row_types());
+        let computed = (!key.expressions.is_empty()).then(|| (read, key.expressions.iter().map(compile).collect()));
+        Some(Self { table: Arc::clone(table), key, places, computed })
     }
 
     fn of(&self, row: &[Datum]) -> Result<RowKey, Report> {
         self.of_values(self.places.iter().map(|at| row[*at].clone()).collect())
     }
 
-    fn of_values(&self, values: Vec<Datum>) -> Result<RowKey, Report> {
+    /// From the values at `places`.
+    fn of_values(&self, mut values: Vec<Datum>) -> Result<RowKey, Report> {
+        if let Some((read, expressions)) = &self.computed {
+            let mut stored = vec![Datum::Null; self.table.columns.len()];
+            let place = |attnum: i16| usize::from(attnum.unsigned_abs()) - 1;
+            read.iter().zip(values).for_each(|(attnum, value)| stored[place(*attnum)] = value);
+            let mut expressions = expressions.as_ref().map_err(Report::clone)?.iter();
+            let value = |attnum: &i16| match attnum {
+                0 => expressions.next().map_or(Ok(Datum::Null), |expression| expression.evaluate(&[&stored], &[])),
+                _ => Ok(stored[place(*attnum)].clone()),
+            };
+            values = self.key.columns.iter().map(value).collect::<Result<_, _>>()?;
+        }
         self.key.of_row(&self.table, values).map_err(|e| e.report())
     }
 }
@@ -111,9 +148,11 @@ impl PartitionRouter {
 
     fn no_partition(&self, key: &RowKey, format: &FormatSettings) -> Report {
         let table = &self.key.table;
-        let columns: Vec<_> = self.key.key.columns.iter().filter_map(|attnum| table.column(*attnum)).collect();
-        let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
-        let text = |(value, column): (&Datum, &&catalog::objects::Column)| match value {
+        let columns = key_parts(table);
+        let name =
+            |part: &KeyPart<'_>| if part.is_expression { crate::names::index_expression_text(part.name) } else { part.name.to_owned() };
+        let names: Vec<String> = columns.iter().map(name).collect();
+        let text = |(value, column): (&Datum, &KeyPart<'_>)| match value {
             Datum::Null => "null".to_owned(),
             value => types::value::text_output::to_text(value, column.ty, format),
         };
@@ -184,8 +223,8 @@ fn shown(value: &Datum, ty: SqlType) -> String {
 
 /// The lower or upper bound of a range partition as SQL, in parentheses.
 pub fn ends(parent: &Table, ends: &[RangeEnd]) -> String {
-    let columns = parent.partition_key.iter().flat_map(|key| &key.columns).filter_map(|attnum| parent.column(*attnum));
-    let text = |(end, column): (&RangeEnd, &catalog::objects::Column)| match end {
+    let columns = key_parts(parent);
+    let text = |(end, column): (&RangeEnd, KeyPart<'_>)| match end {
         RangeEnd::Min => "MINVALUE".to_owned(),
         RangeEnd::Max => "MAXVALUE".to_owned(),
         RangeEnd::Value(value) => shown(value, column.ty),
@@ -200,7 +239,7 @@ pub fn bound_text(parent: &Table, bound: &PartitionBound) -> String {
         PartitionBound::Hash { modulus, remainder } => format!("FOR VALUES WITH (modulus {modulus}, remainder {remainder})"),
         PartitionBound::Range { from, to } => format!("FOR VALUES FROM {} TO {}", ends(parent, from), ends(parent, to)),
         PartitionBound::List(values) => {
-            let column = parent.partition_key.as_ref().and_then(|key| parent.column(*key.columns.first()?));
+            let column = key_parts(parent).first().copied();
             let values = values.iter().filter_map(|value| Some(shown(value, column?.ty)));
             format!("FOR VALUES IN ({})", values.collect::<Vec<_>>().join(", "))
         }

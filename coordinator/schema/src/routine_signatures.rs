@@ -86,6 +86,7 @@ fn operator_signature(operator: &Operator, schema: String) -> Callable {
         returns_set: false,
         column: None,
         is_strict: false,
+        is_immutable: false,
         sql: None,
         is_constructor: false,
     }
@@ -126,6 +127,7 @@ fn signature(routine: &Routine, schema: String) -> Callable {
         returns_set: routine.returns_set,
         column,
         is_strict: routine.is_strict,
+        is_immutable: routine.volatility == catalog::objects::routines::Volatility::Immutable,
         sql: (routine.language == "sql" && !is_apart(routine)).then(|| routine.body.clone()),
         is_constructor: constructed(routine).is_some(),
     }

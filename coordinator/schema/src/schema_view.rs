@@ -233,7 +233,8 @@ impl SchemaView {
             name: u.name.clone(),
             // Nothing can rest on a key that does not hold all the time.
             is_primary: u.is_primary && table.timing_of(u).is_none(),
-            attnums: u.columns.clone(),
+            // ON CONFLICT finds an exclusion constraint by its name alone.
+            attnums: if u.is_exclusion() { Vec::new() } else { u.columns.clone() },
             expressions: Vec::new(),
             predicate: None,
         });

@@ -24,7 +24,7 @@ use common::sqlstate::SqlState;
 
 use binder::accesses::Accesses;
 pub use common::SERVER_VERSION;
-use functions::context::SessionSettings;
+use functions::context::{SearchSettings, SessionSettings};
 use query::freshness::IndexFreshness;
 use types::format_settings::FormatSettings;
 use types::settings_text;
@@ -36,6 +36,10 @@ pub use self::values::parse_bool;
 use self::values::{check, fixed, general, invalid, parse_duration, without_unit};
 use crate::isolation::{Isolation, Modes};
 use crate::session_roles::{Identity, SessionRoles};
+
+/// See [`SearchSettings::thresholds`].
+const THRESHOLDS: [&str; 3] =
+    ["pg_trgm.similarity_threshold", "pg_trgm.word_similarity_threshold", "pg_trgm.strict_word_similarity_threshold"];
 
 /// A session's settings.
 #[derive(Clone, Debug)]
@@ -58,6 +62,7 @@ pub struct Settings {
     roles: SessionRoles,
     row_security: bool,
     null_equals: bool,
+    search: SearchSettings,
     is_replica: bool,
     restricts_views: bool,
     exits_on_error: bool,
@@ -148,6 +153,7 @@ impl Settings {
             roles: SessionRoles::of_login(Identity::bootstrap(user)),
             row_security: true,
             null_equals: false,
+            search: SearchSettings::default(),
             is_replica: false,
             restricts_views: false,
             exits_on_error: false,
@@ -163,6 +169,7 @@ impl Settings {
     /// The settings that expressions read.
     pub fn for_expressions(&self, backend_pid: i32, transaction_micros: i64, statement_micros: i64) -> SessionSettings {
         SessionSettings {
+            stamp: None,
             format: FormatSettings { transaction_micros, ..self.format },
             user: Arc::clone(&self.roles.current().name),
             role: self.roles.current().oid,
@@ -177,6 +184,7 @@ impl Settings {
             backend_pid,
             trigger_depth: 0,
             null_equals: self.null_equals,
+            search: self.search.clone(),
             types: Arc::default(),
             routines: Arc::default(),
             new_labels: Arc::default(),
@@ -511,6 +519,10 @@ impl Settings {
             "row_security" => self.row_security = value == "on",
             "array_nulls" => self.format.array_nulls = value == "on",
             "transform_null_equals" => self.null_equals = value == "on",
+            "default_text_search_config" => self.search.configuration = Some(value.into()),
+            _ if let Some(at) = THRESHOLDS.iter().position(|known| *known == name) => {
+                self.search.thresholds[at] = value.parse().unwrap_or(0.0)
+            }
             "session_replication_role" => self.is_replica = value == "replica",
             "restrict_nonsystem_relation_kind" => self.restricts_views = restricts_views(value)?,
             "exit_on_error" => self.exits_on_error = value == "on",
@@ -532,7 +544,7 @@ impl Settings {
         }
         let format = &self.format;
         self.binding_key = format!(
-            "{}|{}|{}|{}|{}|{}|{:?}|{:?}|{:?}|{:?}|{:?}|{:?}",
+            "{}|{}|{}|{}|{}|{}|{:?}|{:?}|{:?}|{:?}|{:?}|{:?}|{:?}",
             self.roles.current().oid,
             self.row_security,
             self.null_equals,
@@ -545,6 +557,7 @@ impl Settings {
             format.date_format,
             format.interval_style,
             self.planning,
+            self.search,
         )
         .into();
         Ok(())

@@ -1,9 +1,11 @@
 //! The entries of synchronous global indexes, which a coordinator writes together with their rows.
 
+use functions::context::SessionSettings;
+use query::row_expression::RowExpression;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use catalog::objects::{Index, IndexScope, Maintenance, PartitionMap, Table};
+use catalog::objects::{Column, Index, IndexScope, Maintenance, PartitionMap, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
@@ -46,13 +48,13 @@ impl IndexEntry {
 
 impl SyncIndex {
     /// All of a table.
-    pub(crate) fn all_of(state: &CatalogState, table: &Table) -> Result<Vec<Self>, Report> {
+    pub(crate) fn all_of(state: &CatalogState, table: &Table, settings: &SessionSettings) -> Result<Vec<Self>, Report> {
         let is_one = |index: &&Arc<Index>| matches!(index.scope, IndexScope::Global { maintenance: Maintenance::Sync, .. });
-        state.indexes_of(table).filter(is_one).map(|index| Self::new(state, index, table)).collect()
+        state.indexes_of(table).filter(is_one).map(|index| Self::new(state, index, table, settings)).collect()
     }
 
     /// Collects what writing entries needs.
-    pub fn new(state: &CatalogState, index: &Arc<Index>, table: &Table) -> Result<Self, Report> {
+    pub fn new(state: &CatalogState, index: &Arc<Index>, table: &Table, settings: &SessionSettings) -> Result<Self, Report> {
         let missing_map = || Report::internal(format!("index \"{}\" has no partition map", index.name));
         let include: Vec<usize> = index.include.iter().map(|a| place(*a)).collect();
         let mut value_types = vec![Scalar::Bytea.into()];
@@ -60,7 +62,7 @@ impl SyncIndex {
         Ok(Self {
             map: state.partition_map(index.storage).ok_or_else(missing_map)?,
             bounds: state.bounds(index.storage).ok_or_else(missing_map)?,
-            indexed: IndexedValues::new(table, index)?,
+            indexed: indexed_values(table, index, settings)?,
             include,
             value_types,
             index: Arc::clone(index),
@@ -94,6 +96,22 @@ impl SyncIndex {
         row::encode_row(&self.value_types, &value, &mut out).map_err(|e| e.report())?;
         Ok(Some(IndexEntry { key: key.into(), value: out.into(), is_unique }))
     }
+}
+
+/// The columns of a stored row as the expressions of indexes name them.
+pub fn stored_columns(columns: &[Column]) -> Vec<binder::NamedColumn> {
+    // What has no name cannot be named.
+    let name = |column: &Column| if column.dropped || column.hidden { format!("\u{1}{}", column.attnum) } else { column.name.clone() };
+    columns.iter().map(|column| (name(column), column.ty, column.collation)).collect()
+}
+
+/// What an index takes from rows, also where it calls user-defined functions.
+pub fn indexed_values(table: &Table, index: &Index, settings: &SessionSettings) -> Result<IndexedValues, Report> {
+    IndexedValues::bound_by(table, index, |computation| {
+        let (columns, reader) = (stored_columns(&table.columns), settings.for_definition());
+        let bound = binder::bind_expression(&computation.text, &columns, computation.ty, &reader).map_err(|e| e.report())?;
+        RowExpression::compile(&bound.expr, &[("t", &table.row_types())], &[], computation.ty, settings)
+    })
 }
 
 /// The table key in the value of an index entry.

@@ -4,6 +4,7 @@
 //! A *visible row* has one value for each column that `*` shows; a *stored row* has one for each column that the table ever had, plus the hidden
 //! row id of a table without a primary key.
 
+use functions::routines::has_call;
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -105,6 +106,9 @@ pub struct TargetTable {
     pub is_watched: bool,
     /// Its foreign keys and those to it, if there are any.
     pub foreign_keys: Option<TableKeys>,
+    /// Its checks, generated columns or unique indexes call user-defined functions: see `functions::resolve::answers`.
+    pub calls_routines: bool,
+    pub unique_indexes: Vec<Arc<Index>>,
 }
 
 impl TargetTable {
@@ -117,9 +121,11 @@ impl TargetTable {
         let names: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
         let mut checks = Vec::with_capacity(table.checks.len());
         let reader = LazyCell::new(|| settings.for_definition());
+        let mut calls_routines = false;
         for check in &table.checks {
             let expr = binder::bind_expression(&check.expression, &names, Scalar::Bool.into(), &reader).map_err(|e| e.report())?;
             let types: Vec<SqlType> = names.iter().map(|(_, ty, _)| *ty).collect();
+            calls_routines |= has_call(&expr.expr);
             checks.push(CompiledCheck {
                 name: check.name.clone(),
                 condition: RowExpression::compile(&expr.expr, &[("t", &types)], &[], Scalar::Bool.into(), settings)?,
@@ -134,17 +140,17 @@ impl TargetTable {
         for (at, column) in table.visible_columns().enumerate().filter(|(_, c)| c.generated == Some(Generated::Stored)) {
             let text = column.default.as_deref().unwrap_or("NULL");
             let bound = binder::bind_expression(text, &names, column.ty, &reader).map_err(|e| e.report())?;
+            calls_routines |= has_call(&bound.expr);
             generated.push((at, RowExpression::compile(&bound.expr, &[("t", &types)], &[], column.ty, settings)?));
         }
         let key_constraint = table.uniques.iter().find(|u| u.enforced_by == Enforcement::TableKey).map(|u| u.oid);
-        let unique_indexes = table.indexes.iter().filter_map(|oid| state.index(*oid)).filter(|index| index.unique);
-        // Foreign keys cannot point to what is computed, or to some of the rows.
-        let whole = unique_indexes.filter(|index| index.computations().next().is_none());
-        let mut key_columns: BTreeSet<i16> = whole.flat_map(|i| i.columns.iter().map(|c| c.attnum).collect::<Vec<_>>()).collect();
-        key_columns.extend(table.uniques.iter().flat_map(|unique| &unique.columns));
-        key_columns.extend(&table.partitioning.key_columns);
+        let unique_indexes: Vec<Arc<Index>> = state.indexes_of(table).filter(|index| index.unique).cloned().collect();
+        calls_routines |=
+            domains.iter().any(|(_, guard)| guard.calls_routines()) || unique_indexes.iter().any(|index| index.calls_routines());
         Ok(Self {
-            key_columns,
+            key_columns: key_columns(table, &unique_indexes),
+            calls_routines,
+            unique_indexes,
             version: state.version(),
             schema_name: state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default(),
             map,
@@ -159,8 +165,8 @@ impl TargetTable {
             is_watched: watchers(state, table).next().is_some(),
             domains,
             generated,
-            sync_indexes: SyncIndex::all_of(state, table)?,
-            mirror: Mirror::of(state, table)?,
+            sync_indexes: SyncIndex::all_of(state, table, settings)?,
+            mirror: Mirror::of(state, table, settings)?,
             indexed: indexed_places(state, table),
             row_id: table.columns.iter().position(|c| c.hidden && !c.dropped),
             key_constraint,
@@ -244,9 +250,12 @@ impl TargetTable {
     }
 
     /// The bytes of a stored row.
-    pub fn encode(&self, stored: &[Datum]) -> Result<Bytes, Report> {
+    fn encode(&self, stored: &[Datum], stamp: Option<u32>) -> Result<Bytes, Report> {
         let mut out = Vec::with_capacity(64);
         row::encode_row(&self.row_types, stored, &mut out).map_err(|e| e.report())?;
+        if let Some(xmin) = stamp {
+            row::stamp(&mut out, xmin);
+        }
         Ok(out.into())
     }
 
@@ -269,8 +278,13 @@ impl TargetTable {
     }
 
     /// What the domain of a visible column demands of a value.
+    ///
+    /// Those with user-defined functions are left to [`Self::check`].
     pub fn check_domain(&self, column: usize, value: &Datum) -> Result<(), Report> {
-        self.domains.iter().filter(|(at, _)| *at == column).try_for_each(|(_, guard)| check_domain(guard, value))
+        self.domains
+            .iter()
+            .filter(|(at, guard)| *at == column && !(self.calls_routines && guard.calls_routines()))
+            .try_for_each(|(_, guard)| check_domain(guard, value))
     }
 
     /// What domains demand, NOT NULL and CHECK, over a visible row.
@@ -345,19 +359,26 @@ impl TargetTable {
     fn note(&self, writes: &mut WriteSet, key: &Bytes, old: Option<&[Datum]>, new: Option<&[Datum]>, moves: bool) {
         if self.foreign_keys.as_ref().is_some_and(|keys| keys.concern(old, new, moves)) || self.fires_after_rows() {
             let (old, new) = (old.map(<[Datum]>::to_vec), new.map(<[Datum]>::to_vec));
-            writes.add_event(RowEvent { table: self.table.oid, key: key.clone(), old, new });
+            writes.add_event(RowEvent { table: self.table.oid, key: key.clone(), old, new, moved_to: None });
         }
+    }
+
+    /// Fails for a missing result of a user-defined function before anything is added, so that the step can be repeated.
+    fn ask_functions(&self, key: &Bytes, rows: &[&[Datum]]) -> Result<(), Report> {
+        let mut calling = self.sync_indexes.iter().filter(|sync| self.calls_routines && sync.index.calls_routines());
+        calling.try_for_each(|index| rows.iter().try_for_each(|row| index.entry(row, key).map(drop)))
     }
 
     /// Adds a new row and its synchronous index entries.
     pub fn add_insert(&self, writes: &mut WriteSet, key: Bytes, stored: &[Datum]) -> Result<(), Report> {
+        self.ask_functions(&key, &[stored])?;
         self.note(writes, &key, None, Some(stored), false);
         tally::count(self.table.oid.0, Use::Insert, 0, 1);
         self.put(writes, key, stored)
     }
 
     fn put(&self, writes: &mut WriteSet, key: Bytes, stored: &[Datum]) -> Result<(), Report> {
-        let row = self.encode(stored)?;
+        let row = self.encode(stored, writes.stamp)?;
         for index in &self.sync_indexes {
             if let Some(entry) = index.entry(stored, &key)? {
                 let precondition = entry.precondition();
@@ -371,6 +392,7 @@ impl TargetTable {
 
     /// Adds the removal of a row and of its synchronous index entries.
     pub fn add_delete(&self, writes: &mut WriteSet, key: Bytes, old: &[Datum], precondition: Precondition) -> Result<(), Report> {
+        self.ask_functions(&key, &[old])?;
         self.note(writes, &key, Some(old), None, false);
         tally::count(self.table.oid.0, Use::Delete, 0, 1);
         self.remove(writes, key, old, precondition)
@@ -396,6 +418,7 @@ impl TargetTable {
         new: &[Datum],
         precondition: Precondition,
     ) -> Result<(), Report> {
+        self.ask_functions(&key, &[old, new])?;
         let new_key = self.key(new)?;
         self.note(writes, &new_key, Some(old), Some(new), new_key != key);
         tally::count(self.table.oid.0, Use::Update, 0, 1);
@@ -417,7 +440,7 @@ impl TargetTable {
                 writes.add(index.destination(), after.key, Some(after.value), precondition);
             }
         }
-        let row = self.encode(new)?;
+        let row = self.encode(new, writes.stamp)?;
         self.mirror.iter().try_for_each(|mirror| mirror.update(writes, old, new, row.clone()))?;
         writes.add(self.destination(), key, Some(row), precondition);
         Ok(())
@@ -480,6 +503,13 @@ impl TargetTable {
         let texts: Vec<String> = values.iter().zip(types).map(text).collect();
         Some(format!("Key ({})=({}) already exists.", names.join(", "), texts.join(", ")))
     }
+}
+
+fn key_columns(table: &Table, unique_indexes: &[Arc<Index>]) -> BTreeSet<i16> {
+    // Foreign keys cannot point to what is computed, or to some of the rows.
+    let whole = unique_indexes.iter().filter(|index| index.computations().next().is_none());
+    let of_indexes = whole.flat_map(|index| index.columns.iter().map(|column| &column.attnum));
+    of_indexes.chain(table.keys().flat_map(|unique| &unique.columns)).chain(&table.partitioning.key_columns).copied().collect()
 }
 
 fn indexed_places(state: &CatalogState, table: &Table) -> BTreeSet<usize> {

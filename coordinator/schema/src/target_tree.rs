@@ -153,7 +153,11 @@ impl Member {
             };
             let wanted = named.table.uniques.iter().find(|unique| oid(unique) == arbiter).map(|unique| names(named, unique));
             let own = self.target.table.uniques.iter().find(|unique| Some(names(&self.target, unique)) == wanted);
-            own.map(oid).ok_or_else(|| Report::unsupported("ON CONFLICT on a unique index of a partitioned table that is no constraint"))
+            let by_index = || {
+                let wanted = named.unique_indexes.iter().find(|index| index.oid == arbiter)?.definition(&named.table);
+                self.target.unique_indexes.iter().find(|index| index.definition(&self.target.table) == wanted).map(|index| index.oid)
+            };
+            own.map(oid).or_else(by_index).ok_or_else(|| Report::unsupported("ON CONFLICT on a unique index that a partition lacks"))
         });
         Ok(OnConflict { arbiter: arbiter.transpose()?, action: on_conflict.action.clone() })
     }

@@ -44,6 +44,8 @@ pub struct WriteSet {
     events: Vec<RowEvent>,
     /// Of a set that has grown large: see [`Self::reserve`].
     memory: Option<Reservation>,
+    /// The `xmin` that the next rows of tables are [stamped](common::row::stamp) with.
+    pub stamp: Option<u32>,
 }
 
 impl WriteSet {
@@ -103,6 +105,13 @@ impl WriteSet {
     /// Notes a row that foreign keys must know of.
     pub(crate) fn add_event(&mut self, event: RowEvent) {
         self.events.push(event);
+    }
+
+    /// Says that the row whose removal was added last lives on in another partition.
+    pub fn note_move(&mut self, table: Oid, key: &Bytes, new: impl FnOnce() -> Vec<Datum>) {
+        if let Some(event) = self.events.last_mut().filter(|event| event.table == table && event.key == key) {
+            event.moved_to = Some(new());
+        }
     }
 
     /// The rows that foreign keys must know of; they are not given again.
@@ -245,4 +254,6 @@ pub struct RowEvent {
     pub old: Option<Vec<Datum>>,
     /// The stored row after; `None` for a deleted one.
     pub new: Option<Vec<Datum>>,
+    /// Of a row that an UPDATE has moved to another partition: what it has become, as a stored row of this table.
+    pub moved_to: Option<Vec<Datum>>,
 }

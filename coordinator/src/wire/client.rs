@@ -26,6 +26,8 @@ pub(super) struct Client {
     pub(super) connection: Connection,
     pub(super) session: Session,
     pub(super) portals: HashMap<String, Portal>,
+    /// The portal whose error has failed the open block. It has gone, but keeps its name.
+    pub(super) failed_portal: Option<String>,
     /// What the client was told of the settings that it is told of.
     reported: Vec<(&'static str, String)>,
     /// Under `partita.report_routes`: the version of the routes that was reported last.
@@ -46,6 +48,7 @@ impl Client {
             connection,
             session,
             portals: HashMap::new(),
+            failed_portal: None,
             reported: Vec::new(),
             routes: None,
             revision: None,
@@ -87,6 +90,10 @@ impl Client {
                 Incoming::Message(message) => {
                     let result = without_panic(self.extended(message)).await;
                     self.or_skip(result)?;
+                    // A client that sends a long pipeline stops when it sees the error.
+                    if self.skipping && !self.connection.next_is(SYNC) {
+                        self.connection.flush().await?;
+                    }
                 }
                 Incoming::Refused { report, stands_alone } => {
                     self.or_skip(Err(Failure::Statement(report)))?;
@@ -224,6 +231,7 @@ impl Client {
         }
         if !self.session.transaction.is_explicit() {
             self.portals.clear();
+            self.failed_portal = None;
             self.session.cursors.end_block(true);
         }
         self.session.take_over_settings();

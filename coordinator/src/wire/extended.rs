@@ -170,11 +170,16 @@ impl Client {
         if let Some(cursor) = self.session.cursors.get(&name) {
             return self.run_cursor(&cursor, max_rows).await;
         }
+        if self.failed_portal.as_ref() == Some(&name) && !self.portals.contains_key(&name) {
+            self.session.refuse_if_failed()?;
+        }
         let mut portal = self.portals.remove(&name).ok_or_else(|| no_portal(&name))?;
         let request = Request::Extended { max_rows, is_last: self.connection.next_is(SYNC) };
         let result = Box::pin(self.answer(&mut portal, request, None)).await;
         if result.is_ok() {
             self.portals.insert(name, portal);
+        } else if self.session.transaction.is_explicit() {
+            self.failed_portal = Some(name);
         }
         result
     }

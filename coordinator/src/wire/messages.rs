@@ -90,6 +90,8 @@ pub(super) fn fields(report: &Report, severity: &str) -> Vec<(u8, String)> {
         (b'n', &report.constraint),
     ];
     fields.extend(optional.into_iter().filter_map(|(code, value)| value.as_ref().map(|v| (code, v.replace('\0', "")))));
+    // Clients that read the routine expect its line too.
+    fields.extend(report.routine.into_iter().flat_map(|routine| [(b'L', "0".to_owned()), (b'R', routine.name().to_owned())]));
     if let Some(position) = report.position {
         fields.push((b'P', position.to_string()));
     }

@@ -42,7 +42,7 @@ pub(crate) fn kinds() -> Vec<(String, RowKind)> {
     for name in ["bit_and", "bit_or", "bit_xor"] {
         out.push((format!("{name}(bit) bit"), RowKind::new(folded_bits, result_state)));
     }
-    for ty in ["interval", "anyarray"] {
+    for ty in ["interval", "anyarray", "citext"] {
         out.push((format!("min({ty}) {ty}"), RowKind::new(folded, result_state).idempotent()));
         out.push((format!("max({ty}) {ty}"), RowKind::new(folded, result_state).idempotent()));
     }

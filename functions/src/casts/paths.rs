@@ -31,6 +31,9 @@ pub(crate) fn find(from: SqlType, to: SqlType) -> Option<(CastContext, Path)> {
             (context, Widen | Value) => Some((context, Value)),
         };
     }
+    if (from, to) == (SqlType::array_of(Scalar::Text.into()), Scalar::Hstore.into()) {
+        return Some((Explicit, Value));
+    }
     if from.is_array || to.is_array {
         return match (is_text(from), is_text(to)) {
             (_, true) => Some((Assignment, Settings)),
@@ -121,12 +124,15 @@ fn objects(from: Scalar, to: Scalar) -> Option<(CastContext, Path)> {
 
 /// Whether a type is one of the character types.
 pub(crate) fn is_text(ty: SqlType) -> bool {
-    !ty.is_array && matches!(ty.scalar, Scalar::Text | Scalar::Varchar | Scalar::Bpchar | Scalar::Name | Scalar::Unknown)
+    !ty.is_array && matches!(ty.scalar, Scalar::Text | Scalar::Varchar | Scalar::Bpchar | Scalar::Citext | Scalar::Name | Scalar::Unknown)
 }
 
 fn texts(from: Scalar, to: Scalar) -> Option<(CastContext, Path)> {
-    use Scalar::{Bpchar, Char, Int4, Name, Text, Varchar};
+    use Scalar::{Bpchar, Char, Citext, Int4, Name, Text, Varchar};
     Some(match (from, to) {
+        // Not a relabelling: a bare column in a comparison is taken to compare as its keys do.
+        (Citext, Text | Varchar) => (Implicit, Value),
+        (Text | Varchar, Citext) => (Assignment, Relabel),
         (Text, Varchar | Bpchar) | (Varchar, Text | Bpchar) | (Name, Text) => (Implicit, Relabel),
         (Bpchar, Text | Varchar | Name) | (Text | Varchar, Name) => (Implicit, Value),
         (Name, Varchar | Bpchar) => (Assignment, Relabel),
@@ -156,6 +162,7 @@ fn documents(from: Scalar, to: Scalar) -> Option<(CastContext, Path)> {
     use Scalar::{Bool, Float4, Float8, Int2, Int4, Int8, Json, Jsonb, Numeric};
     Some(match (from, to) {
         (Json, Jsonb) | (Jsonb, Json) => (Assignment, Value),
+        (Scalar::Hstore, Json | Jsonb) => (Explicit, Value),
         (Jsonb, Bool | Numeric | Int2 | Int4 | Int8 | Float4 | Float8) => (Explicit, Value),
         _ => return None,
     })

@@ -57,6 +57,8 @@ fn convert(value: &Datum, from: SqlType, to: SqlType, env: &CastEnvironment<'_>)
         return time;
     }
     match (value, from.scalar, to.scalar) {
+        (Datum::Array(texts), _, Scalar::Hstore) => crate::library::extensions::hstore::of_array(texts),
+        (Datum::Bytea(pairs), Scalar::Hstore, _) => crate::library::extensions::hstore::to_json(pairs, to.scalar, false),
         (Datum::Text(text), Scalar::Json, Scalar::Jsonb) => Ok(Datum::Text(parse::to_jsonb(text)?)),
         (Datum::Text(text), Scalar::Jsonb, Scalar::Json) => Ok(Datum::Text(text.clone())),
         (Datum::Text(text), Scalar::Jsonb, _) => jsonb_to(text, to, env),

@@ -2,7 +2,6 @@
 
 use common::datum::Datum;
 use common::interrupt;
-use md5::Digest as _;
 use sha2::digest::Digest;
 use types::text::{bytes, encodings};
 
@@ -38,7 +37,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("md5(bytea) text", |a| text(md5_of(a.bytes(0)?))),
         row("md5(text) text", |a| text(md5_of(a.text(0)?.as_bytes()))),
         row("gen_random_uuid() uuid", |_| Ok(Datum::Uuid(uuid::Uuid::new_v4().into_bytes()))).volatile(),
-        // The same in the extension uuid-ossp.
+        // Of the extension uuid-ossp, but stored definitions of releases that did not record extensions call it.
         row("uuid_generate_v4() uuid", |_| Ok(Datum::Uuid(uuid::Uuid::new_v4().into_bytes()))).volatile(),
     ];
     for name in ["substr", "substring"] {

@@ -76,6 +76,8 @@ const COMPARISONS: &[(&str, &str)] = &[
     ("timestamp_cmp", "timestamp,timestamp"),
     ("timestamptz_cmp", "timestamptz,timestamptz"),
     ("timetz_cmp", "timetz,timetz"),
+    ("citext_cmp", "citext,citext"),
+    ("ltree_cmp", "ltree,ltree"),
     ("uuid_cmp", "uuid,uuid"),
     ("varbitcmp", "varbit,varbit"),
     ("xid8cmp", "xid8,xid8"),

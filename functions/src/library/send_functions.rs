@@ -13,6 +13,7 @@ const SENDERS: &str = "bit_send bit;boolsend bool;box_send box;bpcharsend bpchar
     regclasssend regclass;regcollationsend regcollation;regnamespacesend regnamespace;regoperatorsend regoperator;regopersend regoper;\
     regproceduresend regprocedure;regprocsend regproc;regrolesend regrole;textsend text;tidsend tid;time_send time;timestamp_send timestamp;\
     timestamptz_send timestamptz;timetz_send timetz;txid_snapshot_send txid_snapshot;uuid_send uuid;varbit_send varbit;varcharsend varchar;\
+    tsvectorsend tsvector;tsquerysend tsquery;regconfigsend regconfig;regdictionarysend regdictionary;\
     xid8send xid8;xidsend xid;array_send anyarray;enum_send anyenum;record_send record;range_send anyrange;multirange_send anymultirange";
 
 pub(crate) fn definitions() -> Vec<Definition> {

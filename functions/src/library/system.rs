@@ -6,4 +6,4 @@ pub(super) mod locking;
 pub(super) mod lsn;
 pub(super) mod notifications;
 pub(crate) mod session_information;
-pub(super) mod transaction_ids;
+pub(crate) mod transaction_ids;

@@ -53,6 +53,10 @@ const PAIRS: &[&[&str]] = &[
     &["tid"],
     &["xid8"],
     &["record"],
+    &["tsvector"],
+    &["tsquery"],
+    &["citext"],
+    &["ltree"],
 ];
 
 static FAMILY: Family = Family::new(definitions);
@@ -71,7 +75,10 @@ pub(crate) fn definitions() -> Vec<Definition> {
     out.push(columns(date_key(Scalar::Timestamp.into()), midnights).hidden());
     out.push(columns(date_key(Scalar::Timestamptz.into()), midnights).stable().hidden());
     // These have no order.
-    out.extend(["=(xid,xid) bool", "<>(xid,xid) bool", "=(cid,cid) bool"].map(|signature| build(signature, compare)));
+    out.extend(
+        ["=(hstore,hstore) bool", "<>(hstore,hstore) bool", "=(xid,xid) bool", "<>(xid,xid) bool", "=(cid,cid) bool"]
+            .map(|signature| build(signature, compare)),
+    );
     out
 }
 

@@ -1,11 +1,11 @@
 //! What stands for a value when it is compared bytewise: in comparisons, sorting and grouping.
 //!
 //! Most types compare as Arrow does. The others get a key: floats (zeros are equal, NaNs are equal), numerics in byte form (without the
-//! display scale), intervals (their length), character(n) (without trailing blanks), jsonb and arrays (bytes whose order is theirs).
+//! display scale), intervals (their length), character(n) (without trailing blanks), citext (in lower case), jsonb and arrays (bytes whose order is theirs).
 
 use std::sync::Arc;
 
-use common::collations::{Collation, CollationDefinition};
+use common::collations::{Collation, CollationDefinition, folded};
 use common::columns::{cell, interval_of};
 use common::datum::Datum;
 use common::numeric::Numeric;
@@ -20,7 +20,7 @@ use types::error::ValueError;
 use types::text::collation::Rules;
 
 use crate::collation;
-use crate::definition::{Call, Definition, columns, columns_typed};
+use crate::definition::{Call, Definition, columns, columns_typed, row, text};
 use crate::error::{FunctionError, Result, internal, raise, raise_row};
 use crate::family::Family;
 use crate::kernels::on_array;
@@ -36,10 +36,13 @@ pub(crate) fn definitions() -> Vec<Definition> {
         columns("float_key(float4) float4", float_key).hidden(),
         columns("numeric_key(numeric) bytea", numeric_key).hidden(),
         columns("bpchar_key(bpchar) text", bpchar_key).hidden(),
+        row(CITEXT_KEY, |a| text(folded(a.text(0)?))).hidden(),
         columns_typed("interval_key(interval) numeric", interval_key, |_| DataType::Decimal128(DECIMAL128_DIGITS, 0)).hidden(),
         columns(VALUE_KEY, byte_key).hidden(),
     ]
 }
+
+const CITEXT_KEY: &str = "citext_key(citext) text";
 
 /// The key of a value with parts.
 const VALUE_KEY: &str = "value_key(any) bytea";
@@ -64,11 +67,11 @@ pub fn check_equality(ty: SqlType) -> Result<()> {
 
 /// Whether values of a type are neither compared nor sorted.
 fn is_unordered(scalar: Scalar) -> bool {
-    use Scalar::{Geometry, Json, Jsonpath, Snapshot, TxidSnapshot, Void};
+    use Scalar::{Geometry, Json, Jsonpath, Lquery, Ltxtquery, Snapshot, TxidSnapshot, Void};
     match scalar {
         Scalar::Array(of) => is_unordered(of.definition().base.scalar),
         Scalar::Row(of) if !of.definition().is_anonymous() => of.definition().visible().any(|(_, column)| is_unordered(column.ty.scalar)),
-        _ => matches!(scalar, Json | Jsonpath | Void | Geometry(_) | Snapshot | TxidSnapshot),
+        _ => matches!(scalar, Json | Jsonpath | Lquery | Ltxtquery | Void | Geometry(_) | Snapshot | TxidSnapshot),
     }
 }
 
@@ -88,6 +91,7 @@ pub(crate) fn order_key(expr: TypedExpr) -> Option<TypedExpr> {
         Scalar::Float8 => keyed("float_key(float8) float8", expr, Scalar::Float8),
         Scalar::Numeric if expr.decimal.is_none() => keyed("numeric_key(numeric) bytea", expr, Scalar::Bytea),
         Scalar::Bpchar => keyed("bpchar_key(bpchar) text", expr, Scalar::Text),
+        Scalar::Citext => crate::literals::fold(keyed(CITEXT_KEY, expr, Scalar::Text)),
         Scalar::Interval => {
             let key = FAMILY.call("interval_key(interval) numeric", vec![Scalar::Interval.into()], Scalar::Numeric.into(), vec![expr.expr]);
             TypedExpr::decimal(key, DecimalForm { precision: DECIMAL128_DIGITS, scale: 0 })
@@ -102,7 +106,11 @@ pub(crate) fn collated_key(expr: TypedExpr, rules: &CollationDefinition) -> Type
         let key = FAMILY.call_collated(VALUE_KEY, expr.collation, vec![expr.ty], Scalar::Bytea.into(), vec![expr.expr]);
         return TypedExpr::new(key, Scalar::Bytea);
     }
-    let text = if expr.ty.scalar == Scalar::Bpchar { keyed("bpchar_key(bpchar) text", expr, Scalar::Text) } else { expr };
+    let text = match expr.ty.scalar {
+        Scalar::Bpchar => keyed("bpchar_key(bpchar) text", expr, Scalar::Text),
+        Scalar::Citext => keyed(CITEXT_KEY, expr, Scalar::Text),
+        _ => expr,
+    };
     collation::compared(&text, rules)
 }
 
@@ -218,6 +226,7 @@ pub(crate) fn write_key_by(value: &Datum, ty: SqlType, collation: Option<Collati
         }
         Datum::Text(v) if ty.scalar == Scalar::Jsonb => json_key::encode(v, out).ok_or_else(|| ValueError::syntax("jsonb", v.as_str()))?,
         Datum::Text(v) if ty.scalar == Scalar::Char => out.push(types::value::text_input::byte_of_char(v)),
+        Datum::Text(v) if ty.scalar == Scalar::Citext => write_text(&folded(v), collation, out)?,
         Datum::Text(v) => write_text(if ty.scalar == Scalar::Bpchar { v.trim_end_matches(' ') } else { v }, collation, out)?,
         Datum::Bytea(v) if let Some(kind) = ty.scalar.range_kind() => {
             let bound = |bytes: &[u8], out: &mut Vec<u8>| {

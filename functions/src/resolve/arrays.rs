@@ -101,6 +101,9 @@ pub fn subscript(cx: &ExprContext<'_>, value: TypedExpr, subscripts: Vec<Subscri
         let steps = subscripts.into_iter().map(|subscript| json_step(cx, subscript)).collect::<Result<_>>()?;
         return binary_operator(cx, "#>", value, array_constructor(cx, steps)?);
     }
+    if value.ty == Scalar::Hstore.into() {
+        return binary_operator(cx, "->", value, hstore_key(cx, &subscripts)?);
+    }
     if value.ty == Scalar::Name.into()
         && let [Subscript::Index(index)] = subscripts.as_slice()
     {
@@ -126,6 +129,16 @@ pub fn subscript(cx: &ExprContext<'_>, value: TypedExpr, subscripts: Vec<Subscri
     Ok(TypedExpr::new(call_hidden(SLICE, types, ty, args), ty).collated(collation))
 }
 
+fn hstore_key(cx: &ExprContext<'_>, subscripts: &[Subscript]) -> Result<TypedExpr> {
+    let [Subscript::Index(key)] = subscripts else {
+        return Err(FunctionError::WrongUse {
+            sqlstate: SqlState::FEATURE_NOT_SUPPORTED,
+            message: "hstore allows only one subscript".into(),
+        });
+    };
+    coerce(cx, key.clone(), Scalar::Text.into(), CastContext::Assignment)
+}
+
 /// One character of a name, which is an array of them to PostgreSQL, counted from 0.
 fn character(cx: &ExprContext<'_>, name: TypedExpr, index: TypedExpr) -> Result<TypedExpr> {
     let number = |value| literal(&Datum::Int4(value), Scalar::Int4.into());
@@ -143,6 +156,14 @@ pub fn assign_subscript(
     value: TypedExpr,
     column: &str,
 ) -> Result<TypedExpr> {
+    if array.ty == Scalar::Hstore.into() {
+        let args = [array, hstore_key(cx, &subscripts)?, coerce(cx, value, Scalar::Text.into(), CastContext::Assignment)?];
+        let (types, args): (Vec<SqlType>, _) = args.into_iter().map(|arg| (arg.ty.without_typmod(), arg.expr)).unzip();
+        return Ok(TypedExpr::new(
+            call_hidden(crate::library::extensions::hstore::ASSIGN, types, Scalar::Hstore.into(), args),
+            Scalar::Hstore,
+        ));
+    }
     let is_json = array.ty == Scalar::Jsonb.into();
     let of_figure = geometry_subscripts::part_type(array.ty);
     let array = if is_json || of_figure.is_some() { array } else { subscriptable(array)? };
@@ -340,7 +361,9 @@ pub fn any_all(cx: &ExprContext<'_>, left: TypedExpr, op: &str, array: TypedExpr
 
 /// The one type in which an operator takes both operands: `"char"` and varchar compare as texts.
 fn operand_type(cx: &ExprContext<'_>, op: &str, types: [SqlType; 2]) -> Option<SqlType> {
-    let Selection::Found(candidate) = select_operator(cx.casts(), crate::resolve::registry::named(op), &types) else { return None };
+    let Selection::Found(candidate) = select_operator(cx.casts(), &crate::resolve::registry::named(op, cx.extensions()), &types) else {
+        return None;
+    };
     match candidate.definition.args.as_slice() {
         [ArgType::Exact(left), ArgType::Exact(right)] if !left.scalar.is_row() => of_two(*left, *right),
         _ => None,

@@ -21,6 +21,7 @@ use crate::collation::Derivation;
 use crate::context::{CastContext, ExprContext};
 use crate::error::{FunctionError, Result};
 use crate::library::container::records::{row_entries, row_value};
+use crate::library::text_search::objects::search_object_named;
 use crate::literals::{constant, decide_parameter, literal, null, open_parameter, placeholder};
 use crate::typed_expr::{DecimalForm, TypedExpr, type_word};
 use crate::user_casts::{Method, UserCast};
@@ -65,6 +66,10 @@ fn built_in(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastCon
     let (weakest, path) = paths::find(from, to).filter(|_| to.scalar != Scalar::Unknown).ok_or_else(refused)?;
     if weakest > context {
         return Err(refused());
+    }
+    // A name that is a constant is looked up now, so that the workers can compute with it.
+    if matches!(to.scalar, Scalar::Regconfig | Scalar::Regdictionary) && paths::is_text(from) && constant(&expr.expr, from).is_some() {
+        return decide(cx, TypedExpr::new(expr.expr, Scalar::Unknown), to, context);
     }
     if !matches!(path, Path::Settings | Path::Catalog)
         && let Some(value) = constant(&expr.expr, from)
@@ -125,6 +130,9 @@ fn decide(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType, context: CastConte
     }
     match constant(&expr.expr, expr.ty) {
         Some(Datum::Null) => Ok(null(to)),
+        Some(Datum::Text(text)) if !to.is_array && matches!(to.scalar, Scalar::Regconfig | Scalar::Regdictionary) => {
+            Ok(constant_of(&Datum::Oid(search_object_named(cx.settings, to.scalar, &text)?.0), to))
+        }
         Some(Datum::Text(text)) => {
             let bare = if to.scalar == Scalar::Interval && !to.is_array { to } else { to.without_typmod() };
             let value = match text_input::parse(&text, bare, &cx.settings.format) {

@@ -100,7 +100,7 @@ fn coalesce(cx: &ExprContext<'_>, args: Vec<TypedExpr>) -> Result<TypedExpr> {
 fn nullif(cx: &ExprContext<'_>, left: &TypedExpr, right: &TypedExpr) -> Result<TypedExpr> {
     let equal = binary_operator(cx, "=", left.clone(), right.clone())?;
     // The result has the left side's type after the comparison's casts.
-    let left = match select_operator(cx.casts(), named("="), &[left.ty, right.ty]) {
+    let left = match select_operator(cx.casts(), &named("=", cx.extensions()), &[left.ty, right.ty]) {
         Selection::Found(candidate) => cast_arguments(cx, &candidate, vec![left.clone(), right.clone()])?.0.swap_remove(0),
         Selection::Nothing | Selection::Ambiguous => left.clone(),
     };

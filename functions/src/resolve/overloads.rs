@@ -11,6 +11,7 @@ use crate::collation;
 use crate::context::{CastContext, ExprContext};
 use crate::definition::{ArgType, Body, Build, Definition};
 use crate::error::Result;
+use crate::library::text_search;
 use crate::lifted::LiftedFunction;
 use crate::resolve::coercion::{coerce, leave_open};
 use crate::resolve::polymorphic_types::Polymorphs;
@@ -46,17 +47,12 @@ pub(crate) enum Selection {
 }
 
 /// Selects among the definitions of one name; `made` are the casts that users made.
-pub(crate) fn select(made: &UserCasts, definitions: &'static [&'static Definition], inputs: &[SqlType]) -> Selection {
+pub(crate) fn select(made: &UserCasts, definitions: &[&'static Definition], inputs: &[SqlType]) -> Selection {
     select_among(made, definitions, Vec::new(), inputs)
 }
 
 /// The same with further candidates, which those with the same arguments hide.
-pub(crate) fn select_among(
-    made: &UserCasts,
-    definitions: &'static [&'static Definition],
-    others: Vec<Candidate>,
-    inputs: &[SqlType],
-) -> Selection {
+pub(crate) fn select_among(made: &UserCasts, definitions: &[&'static Definition], others: Vec<Candidate>, inputs: &[SqlType]) -> Selection {
     let inputs: Vec<SqlType> = inputs.iter().map(|ty| ty.without_typmod()).collect();
     let (variadic, mut spread): (Vec<Candidate>, Vec<Candidate>) =
         definitions.iter().filter_map(|d| spread(d, inputs.len())).partition(|c| c.definition.variadic);
@@ -82,7 +78,7 @@ pub(crate) fn is_exact(definitions: &[&'static Definition], inputs: &[SqlType]) 
 }
 
 /// Whether one of them takes values of these types, and just these; `None`: none does.
-pub(crate) fn takes(made: &UserCasts, definitions: &'static [&'static Definition], types: &[SqlType]) -> Option<bool> {
+pub(crate) fn takes(made: &UserCasts, definitions: &[&'static Definition], types: &[SqlType]) -> Option<bool> {
     match select(made, definitions, types) {
         Selection::Found(_) => Some(is_exact(definitions, types)),
         Selection::Ambiguous => Some(false),
@@ -91,7 +87,7 @@ pub(crate) fn takes(made: &UserCasts, definitions: &'static [&'static Definition
 }
 
 /// As [`select`], for a call whose last argument is an array with the keyword VARIADIC.
-pub(crate) fn select_variadic(made: &UserCasts, definitions: &'static [&'static Definition], inputs: &[SqlType]) -> Selection {
+pub(crate) fn select_variadic(made: &UserCasts, definitions: &[&'static Definition], inputs: &[SqlType]) -> Selection {
     let inputs: Vec<SqlType> = inputs.iter().map(|ty| ty.without_typmod()).collect();
     let spread = |definition: &&'static Definition| {
         let mut args = definition.args.clone();
@@ -106,14 +102,14 @@ pub(crate) fn select_variadic(made: &UserCasts, definitions: &'static [&'static 
 }
 
 /// As [`select`], for an operator: an open operand is first taken to be of the other's type.
-pub(crate) fn select_operator(made: &UserCasts, definitions: &'static [&'static Definition], inputs: &[SqlType]) -> Selection {
+pub(crate) fn select_operator(made: &UserCasts, definitions: &[&'static Definition], inputs: &[SqlType]) -> Selection {
     select_operator_among(made, definitions, Vec::new(), inputs)
 }
 
 /// The same with further candidates, which those with the same operands hide.
 pub(crate) fn select_operator_among(
     made: &UserCasts,
-    definitions: &'static [&'static Definition],
+    definitions: &[&'static Definition],
     others: Vec<Candidate>,
     inputs: &[SqlType],
 ) -> Selection {
@@ -315,6 +311,7 @@ pub(crate) fn apply(cx: &ExprContext<'_>, candidate: &Candidate, args: Vec<Typed
         cast.iter_mut().for_each(|arg| arg.collation = collation);
         return Ok(rule(&Build { resolver: cx, name, result }, cast)?.collated(collation));
     }
+    text_search::objects::add_definitions(cx.settings, definition, &mut cast);
     let types = cast.iter().map(|a| a.ty.without_typmod()).collect();
     let function = LiftedFunction::new(definition, types, result);
     let function = if candidate.spreads { function.spreading() } else { function }.collated(collation.collation());

@@ -1,14 +1,17 @@
 //! All built-in definitions, by name and by key, and the DataFusion object for a unique name (`udf_names`) in a serialised plan.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
 use common::types::SqlType;
-use datafusion::logical_expr::{AggregateUDF, Expr, ScalarUDF, WindowUDF};
+use common::user_types::extensions::{Extension, Extensions};
+use datafusion::logical_expr::{AggregateUDF, Expr, ScalarUDF, Volatility, WindowUDF};
 
 use crate::collation::Derivation;
 use crate::definition::{ArgType, Body, Definition};
 use crate::lifted::LiftedFunction;
+use crate::set_returning::{PREFIX, row_type};
 use crate::udf_names::{COLLATE, SPREAD, of_hex, read_type, read_types};
 
 struct Registry {
@@ -51,8 +54,55 @@ fn all() -> Vec<Definition> {
 }
 
 /// The definitions that a name may mean, functions and operators alike.
-pub(crate) fn named(name: &str) -> &'static [&'static Definition] {
-    REGISTRY.by_name.get(name).map_or(&[], Vec::as_slice)
+pub(crate) fn named(name: &str, extensions: Extensions) -> Cow<'static, [&'static Definition]> {
+    let all = REGISTRY.by_name.get(name).map_or(&[][..], Vec::as_slice);
+    let is_visible = |definition: &&Definition| extensions.has(definition.extension);
+    if all.iter().all(is_visible) { all.into() } else { all.iter().copied().filter(is_visible).collect() }
+}
+
+/// The extensions that have a function or an operator of that name.
+pub fn extensions_with(name: &str) -> impl Iterator<Item = Extension> {
+    let of_name = |name: &str| REGISTRY.by_name.get(name).into_iter().flatten().filter_map(|definition| definition.extension);
+    let others: &[Extension] = match name {
+        "min" | "max" | "citext" => &[Extension::Citext],
+        "gen_random_uuid" => &[Extension::Pgcrypto],
+        "uuid_generate_v4" => &[Extension::UuidOssp],
+        "pg_stat_statements_reset" => &[Extension::PgStatStatements],
+        _ => &[],
+    };
+    of_name(name).chain(of_name(&format!("{PREFIX}{name}"))).chain(others.iter().copied())
+}
+
+/// A function of an extension, as the catalogs show it.
+#[derive(Clone, Debug)]
+pub struct ExtensionFunction {
+    pub extension: Extension,
+    pub name: &'static str,
+    pub arguments: Vec<SqlType>,
+    pub result: SqlType,
+    pub returns_set: bool,
+    pub is_strict: bool,
+    pub volatility: Volatility,
+}
+
+/// The functions of all extensions, but for polymorphic ones, in the order of their signatures.
+pub fn extension_functions() -> Vec<ExtensionFunction> {
+    let mut visible: Vec<_> = REGISTRY.by_name.values().flatten().filter(|definition| !is_operator_symbol(&definition.name)).collect();
+    visible.sort_by_key(|definition| &definition.key);
+    let exact = |arg: &ArgType| if let ArgType::Exact(ty) = arg { Some(*ty) } else { None };
+    let described = |definition: &&'static Definition| {
+        let (of_set, result) = (definition.name.strip_prefix(PREFIX), exact(&definition.result)?);
+        Some(ExtensionFunction {
+            extension: definition.extension.or((definition.name == "uuid_generate_v4").then_some(Extension::UuidOssp))?,
+            name: of_set.unwrap_or(&definition.name),
+            arguments: definition.args.iter().map(exact).collect::<Option<_>>()?,
+            result: of_set.map_or(result, |name| row_type(name, result)),
+            returns_set: of_set.is_some(),
+            is_strict: definition.strict,
+            volatility: definition.volatility,
+        })
+    };
+    visible.into_iter().filter_map(described).collect()
 }
 
 /// A definition by its key. The keys come from this crate.

@@ -71,6 +71,7 @@ impl Routine {
             volatility: Volatility::Volatile,
             body: Body::Routine { oid: self.oid, returns_set: self.returns_set },
             hidden: true,
+            extension: None,
         }));
         known.insert(key, definition);
         definition
@@ -149,9 +150,12 @@ pub fn choose(
         });
         ways.push((Candidate::of(definition, args.collect()), routine, places, spreads));
     }
-    let own = own.filter(|name| names.is_empty() && !variadic && !registry::is_operator_symbol(name)).map_or(&[][..], registry::named);
+    let own = own
+        .filter(|name| names.is_empty() && !variadic && !registry::is_operator_symbol(name))
+        .map(|name| registry::named(name, cx.extensions()))
+        .unwrap_or_default();
     let candidates = ways.iter().map(|(candidate, ..)| candidate.clone()).collect();
-    match select_among(cx.casts(), own, candidates, types) {
+    match select_among(cx.casts(), &own, candidates, types) {
         Selection::Found(found) => match ways.into_iter().find(|(candidate, ..)| std::ptr::eq(candidate.definition, found.definition)) {
             Some((_, routine, places, spreads)) => Chosen::Routine { routine: Arc::clone(routine), places, spreads },
             None => Chosen::BuiltIn,
@@ -169,12 +173,12 @@ pub fn choose_operator(
     types: &[SqlType],
 ) -> Result<Option<Arc<Operator>>, Ambiguous> {
     let Some(first) = operators.first() else { return Ok(None) };
-    let own = if with_own { registry::named(&first.signature.name) } else { &[] };
+    let own = if with_own { registry::named(&first.signature.name, cx.extensions()) } else { Default::default() };
     let candidate = |operator: &Arc<Operator>| {
         let definition = operator.signature.definition();
         (definition.args.len() == types.len()).then(|| Candidate::of(definition, definition.args.clone()))
     };
-    match select_operator_among(cx.casts(), own, operators.iter().filter_map(candidate).collect(), types) {
+    match select_operator_among(cx.casts(), &own, operators.iter().filter_map(candidate).collect(), types) {
         Selection::Found(found) => {
             Ok(operators.iter().find(|operator| std::ptr::eq(operator.signature.definition(), found.definition)).cloned())
         }
@@ -201,6 +205,31 @@ pub fn call(cx: &ExprContext<'_>, routine: &Routine, args: Vec<TypedExpr>, row: 
         _ => LiftedFunction::new(definition, types, result).collated(collation.collation()).of(args),
     };
     Ok(TypedExpr::new(call, result).collated(collation))
+}
+
+/// The call of a statement's locking query, which gives `row`s. No user-defined function has so small an oid.
+pub fn call_locking(number: common::ids::Oid, args: Vec<TypedExpr>, row: SqlType) -> TypedExpr {
+    let routine = Routine {
+        oid: number,
+        schema: String::new(),
+        name: "locked_rows".to_owned(),
+        is_procedure: false,
+        is_aggregate: false,
+        same_as: None,
+        parameters: Vec::new(),
+        is_variadic: false,
+        result: RoutineType::Value(Scalar::Record.into()),
+        outputs: Vec::new(),
+        result_domain: None,
+        returns_set: true,
+        column: None,
+        is_strict: false,
+        is_immutable: false,
+        sql: None,
+        is_constructor: false,
+    };
+    let (types, args) = args.into_iter().map(|arg| (arg.ty, arg.expr)).unzip();
+    TypedExpr::new(LiftedFunction::new(routine.definition(), types, row).of(args), row)
 }
 
 /// The type that one of a signature with these parameters is when values of these types are given; `None` when nothing tells.

@@ -1,11 +1,15 @@
 //! Resolves calls of set-returning functions, including those that return several columns.
 
+use std::borrow::Cow;
+
+use common::composites::{RowDefinition, RowType};
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use common::user_types::extensions::Extensions;
 
 use crate::context::{CastContext, ExprContext};
-use crate::definition::Definition;
+use crate::definition::{Definition, parse_type};
 use crate::error::{FunctionError, Result};
 use crate::library::container::record_sets::{ACCESS_COLUMNS, ACCESS_LISTS, EACH, NUMBERED, OPTIONS, RECORDS, defined_key, key};
 use crate::library::system::catalog_records;
@@ -16,13 +20,13 @@ use crate::resolve::registry::{self, call_hidden};
 use crate::set_returning::{PREFIX, SetReturning, row_type};
 use crate::typed_expr::{TypedExpr, type_list};
 
-fn named(name: &str) -> &'static [&'static Definition] {
-    registry::named(&format!("{PREFIX}{name}"))
+fn named(name: &str, extensions: Extensions) -> Cow<'static, [&'static Definition]> {
+    registry::named(&format!("{PREFIX}{name}"), extensions)
 }
 
 /// Whether the name is a set-returning function's.
-pub fn is_set_returning(name: &str) -> bool {
-    !named(name).is_empty() || is_record_set(name)
+pub fn is_set_returning(name: &str, extensions: Extensions) -> bool {
+    !named(name, extensions).is_empty() || is_record_set(name)
 }
 
 /// Resolves a call of a set-returning function.
@@ -32,15 +36,30 @@ pub fn set_returning(cx: &ExprContext<'_>, name: &str, args: Vec<TypedExpr>) -> 
     }
     let types: Vec<SqlType> = args.iter().map(|a| a.ty).collect();
     let shown = format!("{name}({})", type_list(&args));
-    match select(cx.casts(), named(name), &types) {
+    match select(cx.casts(), &named(name, cx.extensions()), &types) {
         Selection::Found(candidate) => {
             let expr = apply(cx, &candidate, args, name)?;
-            let ty = row_type(name, expr.ty);
+            let named_columns = OUTPUTS.iter().find(|(known, _)| *known == name && candidate.definition.key.ends_with(" record[]"));
+            let ty = named_columns.map_or_else(|| row_type(name, expr.ty), |(_, columns)| row_of(columns));
             Ok(SetReturning { expr, columns: vec![(column_name(name).to_owned(), ty)], of_records: false, as_row: None })
         }
         Selection::Nothing => Err(FunctionError::UndefinedFunction(shown)),
         Selection::Ambiguous => Err(FunctionError::AmbiguousFunction(shown)),
     }
+}
+
+/// The columns of the functions that answer an array of rows.
+const OUTPUTS: [(&str, &str); 5] = [
+    ("each", "key text,value text"),
+    ("ts_debug", "alias text,description text,token text,dictionaries regdictionary[],dictionary regdictionary,lexemes text[]"),
+    ("ts_parse", "tokid int4,token text"),
+    ("ts_token_type", "tokid int4,alias text,description text"),
+    ("unnest", "lexeme text,positions int2[],weights text[]"),
+];
+
+fn row_of(columns: &str) -> SqlType {
+    let columns = columns.split(',').filter_map(|column| column.split_once(' ')).map(|(name, ty)| (name.to_owned(), parse_type(ty)));
+    Scalar::Row(RowType::intern(RowDefinition::anonymous(columns))).into()
 }
 
 /// The name of the only column, where it is not the function's.
@@ -72,7 +91,7 @@ fn record_set(cx: &ExprContext<'_>, name: &str, args: &[TypedExpr]) -> Option<Re
         return Some(Err(FunctionError::WrongUse { sqlstate: SqlState::SYNTAX_ERROR, message }));
     }
     match name {
-        NUMBERED => return Some(array_call(cx, name, args, Scalar::Int2, &[("x", Scalar::Int2), ("n", Scalar::Int4)])),
+        NUMBERED => return Some(numbered_call(name, args)),
         OPTIONS => return Some(array_call(cx, name, args, Scalar::Text, &[("option_name", Scalar::Text), ("option_value", Scalar::Text)])),
         ACCESS_LISTS => return Some(array_call(cx, name, args, Scalar::Text, &ACCESS_COLUMNS)),
         _ => {}
@@ -120,6 +139,17 @@ fn each_call(cx: &ExprContext<'_>, name: &str, argument: Scalar, value: Scalar, 
     let expr = TypedExpr::new(call_hidden(&key(name, argument), vec![document.ty], result, vec![document.expr]), result);
     let columns = vec![("key".into(), Scalar::Text.into()), ("value".into(), value.into())];
     Ok(SetReturning { expr, columns, of_records: true, as_row: None })
+}
+
+/// The call of `_pg_expandarray`. A NULL after the array gives the kernel the elements' type.
+fn numbered_call(name: &str, args: &[TypedExpr]) -> Result<SetReturning> {
+    let ([array], true) = (args, args.iter().all(|arg| arg.ty.is_array)) else {
+        return Err(FunctionError::UndefinedFunction(format!("{name}({})", type_list(args))));
+    };
+    let (element, result) = (array.ty.element(), SqlType::array_of(Scalar::Record.into()));
+    let call = call_hidden(&defined_key(name), vec![array.ty, element], result, vec![array.expr.clone(), null(element).expr]);
+    let columns = vec![("x".to_owned(), element), ("n".to_owned(), Scalar::Int4.into())];
+    Ok(SetReturning { expr: TypedExpr::new(call, result), columns, of_records: true, as_row: None })
 }
 
 /// The call of a function over an array of that type.

@@ -45,6 +45,7 @@ fn has_one_form(scalar: Scalar) -> bool {
             | Scalar::Numeric
             | Scalar::Interval
             | Scalar::Bpchar
+            | Scalar::Citext
             | Scalar::Json
             | Scalar::Jsonb
             | Scalar::Jsonpath

@@ -43,7 +43,7 @@ impl IndexConditions {
         types: impl Fn(&str) -> Option<SqlType>,
     ) -> Result<Self, Report> {
         let indexes: Vec<&Arc<Index>> =
-            state.indexes_of(table).filter(|index| index.has_entries() && index.computations().next().is_some()).collect();
+            state.indexes_of(table).filter(|index| index.is_searchable() && index.computations().next().is_some()).collect();
         if indexes.is_empty() || filters.is_empty() {
             let unusable = indexes.iter().filter(|index| index.predicate.is_some()).map(|index| index.oid).collect();
             return Ok(Self { constraints: Constraints::of(filters, types), unusable, ..Self::default() });

@@ -77,7 +77,7 @@ pub fn choose(state: &CatalogState, table: &Table, conditions: &IndexConditions)
         return Ok(vec![by_key]);
     }
     let mut ways = Vec::new();
-    for index in state.indexes_of(table).filter(|i| i.state == IndexState::Ready && i.has_entries() && conditions.is_usable(i)) {
+    for index in state.indexes_of(table).filter(|i| i.state == IndexState::Ready && i.is_searchable() && conditions.is_usable(i)) {
         ways.extend(by_index(state, table, index, conditions)?);
     }
     // A global index that reads one partition beats a local one that reads all; more bound columns beat fewer.

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use catalog::objects::{PartitionMap, Partitioning, Table};
 use common::error::Report;
 use common::ids::Oid;
-use common::row::{ROW_KEY, ROW_VERSION};
+use common::row::{ROW_KEY, ROW_VERSION, ROW_XMIN};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::catalog::{Session, TableProvider};
@@ -59,6 +59,7 @@ impl PartitaTable {
         }
         fields.push(Field::new(ROW_KEY, DataType::Binary, false));
         fields.push(Field::new(ROW_VERSION, DataType::UInt64, false));
+        fields.push(Field::new(ROW_XMIN, DataType::UInt32, false));
         Self { oid: table.oid, name: table.name.clone(), schema: Arc::new(Schema::new(fields)), columns }
     }
 
@@ -81,7 +82,8 @@ impl PartitaTable {
         match self.columns.get(at) {
             Some((stored, _)) => ScanColumn::Stored(*stored),
             None if at == self.columns.len() => ScanColumn::RowKey,
-            None => ScanColumn::RowVersion,
+            None if at == self.columns.len() + 1 => ScanColumn::RowVersion,
+            None => ScanColumn::RowXmin,
         }
     }
 }

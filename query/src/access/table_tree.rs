@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use catalog::objects::Table;
 use common::error::Report;
 use common::ids::Oid;
-use common::row::{ROW_KEY, ROW_VERSION, TABLE_OID};
+use common::row::{ROW_KEY, ROW_VERSION, ROW_XMIN, TABLE_OID};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::catalog::{Session, TableProvider};
@@ -53,6 +53,7 @@ impl TableTree {
         let mut fields: Vec<Field> = columns.map(|column| Field::new(&column.name, column.ty.arrow(), true)).collect();
         fields.push(Field::new(ROW_KEY, DataType::Binary, false));
         fields.push(Field::new(ROW_VERSION, DataType::UInt64, false));
+        fields.push(Field::new(ROW_XMIN, DataType::UInt32, false));
         fields.push(Field::new(TABLE_OID, SqlType::from(Scalar::Oid).arrow(), false));
         let types = table.visible_columns().map(|column| column.ty).collect();
         provider_as_source(Arc::new(Self { oid: table.oid, name: table.name.clone(), schema: Arc::new(Schema::new(fields)), types }))

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 
-use arrow::array::{Array, AsArray, BinaryBuilder, RecordBatch, RecordBatchOptions, UInt64Builder};
+use arrow::array::{Array, AsArray, BinaryBuilder, RecordBatch, RecordBatchOptions, UInt32Builder, UInt64Builder};
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
 use catalog::objects::Table;
@@ -177,21 +177,23 @@ impl Lookup {
         let internal = |e: arrow::error::ArrowError| Report::internal(e.to_string());
         let schema = Arc::new(self.schema.project(&places).map_err(internal)?);
         let mut builder = BatchBuilder::new((&self.table.row_types(), &self.table.missing_values()), &stored, schema, 0);
-        let (mut keys, mut versions) = (BinaryBuilder::new(), UInt64Builder::new());
+        let (mut keys, mut versions, mut xmins) = (BinaryBuilder::new(), UInt64Builder::new(), UInt32Builder::new());
         for (key, row) in found {
             let Some(row) = row else { continue };
             builder.append(&row.row).map_err(|e| e.report())?;
             keys.append_value(&key);
             versions.append_value(row.version.0);
+            xmins.append_value(common::row::xmin(&row.row, row.version.0));
         }
         let rows = builder.finish().map_err(internal)?;
         let (keys, versions): (Arc<dyn Array>, Arc<dyn Array>) = (Arc::new(keys.finish()), Arc::new(versions.finish()));
-        let count = keys.len();
+        let (xmins, count): (Arc<dyn Array>, _) = (Arc::new(xmins.finish()), keys.len());
         let mut of_row = rows.columns().iter();
         let arrays = self.columns.iter().map(|column| match column {
             ScanColumn::Stored(_) => of_row.next().map(Arc::clone).ok_or_else(|| Report::internal("a column is missing")),
             ScanColumn::RowKey => Ok(Arc::clone(&keys)),
             ScanColumn::RowVersion => Ok(Arc::clone(&versions)),
+            ScanColumn::RowXmin => Ok(Arc::clone(&xmins)),
         });
         let arrays = arrays.collect::<Result<Vec<_>, Report>>()?;
         let options = RecordBatchOptions::new().with_row_count(Some(count));

@@ -221,11 +221,14 @@ pub struct BoundLocking {
     pub locks: Vec<BoundRowLock>,
     pub limit: Option<RowCount>,
     pub offset: Option<RowCount>,
+    /// Of one that depends on the rows of an outer query or of a part of the statement: the outer references. It is not carried out beforehand, but
+    /// called with their values like a function, whose oid is its number.
+    pub called_with: Option<Vec<Expr>>,
 }
 
 impl BoundLocking {
     /// Its plan, and those of its counts.
-    pub(crate) fn plans(&mut self) -> impl Iterator<Item = &mut LogicalPlan> {
+    pub fn plans(&mut self) -> impl Iterator<Item = &mut LogicalPlan> {
         let counts = self.limit.iter_mut().chain(&mut self.offset).filter_map(|count| match count {
             RowCount::Value(_) => None,
             RowCount::Query(plan) => Some(plan),
@@ -387,4 +390,6 @@ pub struct Bound {
     pub accesses: crate::accesses::Accesses,
     /// Whether it calls functions that users made: they may do anything in its transaction.
     pub calls_routines: bool,
+    /// Whether it returns the `xmin` of rows that it writes, which must therefore be [stamped](common::row::stamp).
+    pub stamps_rows: bool,
 }

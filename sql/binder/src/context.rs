@@ -20,6 +20,7 @@ pub(crate) mod relation;
 pub(crate) mod scope;
 pub(crate) mod settings;
 pub(crate) mod sort_keys;
+pub(crate) mod system_columns;
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -57,6 +58,8 @@ pub(crate) struct Binder<'a> {
     pub(crate) inlining: Vec<common::ids::Oid>,
     /// A function that a user made is called.
     pub(crate) calls_routines: Cell<bool>,
+    /// See [`crate::bound::Bound::stamps_rows`].
+    pub(crate) stamps_rows: Cell<bool>,
     pub(crate) next_id: Cell<usize>,
     pub(crate) locking: RefCell<Vec<BoundLocking>>,
     /// The locking query that is bound next shows the keys of its rows behind its columns.
@@ -108,6 +111,7 @@ impl<'a> Binder<'a> {
             is_own: false,
             inlining: Vec::new(),
             calls_routines: Cell::new(false),
+            stamps_rows: Cell::new(false),
             next_id: Cell::new(0),
             parts: RefCell::default(),
             open_literals: RefCell::default(),

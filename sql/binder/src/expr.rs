@@ -12,7 +12,7 @@
 //! | `positions`, `hints` | the position and the hint of an error |
 
 pub(crate) mod aggregates;
-pub(crate) mod call;
+pub mod call;
 pub mod collation;
 pub(crate) mod domain;
 pub(crate) mod hints;
@@ -86,6 +86,13 @@ impl Binder<'_> {
             Tree::UnaryOp { op, expr } => self.unary(*op, expr, env),
             Tree::Nested(inner) => self.expression(inner, env),
             Tree::Function(function) => self.function(function, env),
+            Tree::Cast { expr, data_type, .. } if let Some(wants_array) = type_name::polymorphic(data_type) => {
+                let value = self.expression(expr, env)?;
+                if wants_array && !value.ty.is_array {
+                    return Err(BindError::new(SqlState::CANNOT_COERCE, format!("cannot cast type {} to anyarray", value.ty)));
+                }
+                Ok(value)
+            }
             Tree::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr, data_type, format: None } => {
                 let named = type_name::named_type(data_type, &self.settings)
                     .map_err(|error| self.at_cast(expr, data_type, self.missing_type(data_type, error)))?;

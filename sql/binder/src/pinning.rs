@@ -324,6 +324,10 @@ impl<'s> Attempt<'s> {
         };
         let types = READ_BY_SETTINGS.iter().flat_map(|scalar| [SqlType::from(*scalar), SqlType::array_of((*scalar).into())]);
         let mut forms: Vec<String> = self.settings.types.labels_named(text).map(Oid::reference).collect();
+        let searched =
+            [Scalar::Regconfig, Scalar::Regdictionary].into_iter().filter(|_| self.settings.types.search_objects().next().is_some());
+        let searched = searched.filter_map(|kind| functions::resolve::search_object_named(self.settings, kind, text).ok());
+        forms.extend(searched.filter(|oid| self.settings.types.search_objects().any(|(_, object)| object.oid == *oid)).map(Oid::reference));
         for form in types.filter_map(as_type) {
             if form != text && !forms.contains(&form) {
                 forms.push(form);

@@ -127,13 +127,13 @@ pub struct RelationInfo {
     pub tree: Option<Arc<dyn TableSource>>,
     /// Its rows are in partitions, which inherit from it.
     pub is_divided: bool,
-    /// The provider. Its schema has the visible columns under their names, in order; a table's has two more at the end:
-    /// [`ROW_KEY`] (Binary: the row's encoded key) and [`ROW_VERSION`] (UInt64: the commit timestamp that wrote it); a system view's has
+    /// The provider. Its schema has the visible columns under their names, in order; a table's has three more at the end:
+    /// [`ROW_KEY`] (Binary: the row's encoded key), [`ROW_VERSION`] (UInt64: the commit timestamp that wrote it) and [`ROW_XMIN`] (UInt32); a system view's has
     /// [`TABLE_OID`] (UInt32).
     pub source: Arc<dyn TableSource>,
 }
 
-pub use common::row::{ROW_KEY, ROW_VERSION, TABLE_OID};
+pub use common::row::{ROW_KEY, ROW_VERSION, ROW_XMIN, TABLE_OID};
 
 /// The policies of a table that count for a role.
 #[derive(Clone, Debug)]
@@ -163,6 +163,10 @@ pub trait CatalogView: Send + Sync {
     fn row_security(&self, _table: Oid, _through: Option<Oid>, _settings: &SessionSettings) -> Result<Option<Arc<RowSecurity>>, Report> {
         Ok(None)
     }
+    /// False for expressions that are bound by themselves, as those of a table's definition are.
+    fn has_relations(&self) -> bool {
+        true
+    }
     /// Whether a schema of that name exists.
     fn schema_exists(&self, schema: &str) -> bool;
     /// The name of a relation (schema, name) by oid: for regclass and error messages.
@@ -179,8 +183,13 @@ impl CatalogView for NoCatalog {
         None
     }
 
-    fn schema_exists(&self, _schema: &str) -> bool {
+    fn has_relations(&self) -> bool {
         false
+    }
+
+    /// It is not known, so what is missing is the function.
+    fn schema_exists(&self, _schema: &str) -> bool {
+        true
     }
 
     fn relation_by_oid(&self, _oid: Oid) -> Option<(String, String)> {

@@ -61,6 +61,7 @@ fn bind_with(
         accesses: binder.accesses.take(),
         // Casts are done in many places.
         calls_routines: binder.calls_routines.get() || settings.routines.casts().calls_functions(),
+        stamps_rows: binder.stamps_rows.get(),
     })
 }
 

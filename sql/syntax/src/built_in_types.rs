@@ -3,6 +3,7 @@
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{SCALARS, Scalar, Shape, SqlType};
+use common::user_types::extensions::Extension;
 use sqlparser::ast::{CharacterLength, DataType, ExactNumberInfo, GeometricTypeKind, ObjectName, TimezoneInfo};
 
 /// The greatest precision and scale of numeric, and the longest varchar.
@@ -32,6 +33,8 @@ pub fn built_in(name: &DataType) -> Result<SqlType, Report> {
         DataType::Float(info) => float(info),
         DataType::Numeric(info) | DataType::Decimal(info) | DataType::Dec(info) => numeric(info),
         DataType::Text => plain(Scalar::Text),
+        DataType::TsVector => Ok(Scalar::Tsvector.into()),
+        DataType::TsQuery => Ok(Scalar::Tsquery.into()),
         DataType::Character(length) | DataType::Char(length) => characters(Scalar::Bpchar, length.as_ref(), "char"),
         DataType::CharacterVarying(length) | DataType::CharVarying(length) | DataType::Varchar(length) => {
             characters(Scalar::Varchar, length.as_ref(), "varchar")
@@ -88,8 +91,7 @@ pub fn interval(first: Option<&str>, last: Option<&str>, precision: Option<u64>)
 /// The error for a name that means no type.
 pub fn unknown(name: &str) -> Report {
     /// Types that PostgreSQL has.
-    const MISSING: [&str; 10] =
-        ["int2vector", "oidvector", "tsvector", "tsquery", "regconfig", "regdictionary", "xml", "aclitem", "refcursor", "cstring"];
+    const MISSING: [&str; 6] = ["int2vector", "oidvector", "xml", "aclitem", "refcursor", "cstring"];
     if MISSING.contains(&name) {
         return Report::unsupported(format!("the type {name}"));
     }
@@ -104,7 +106,7 @@ pub fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType, Report
         [schema, single] if schema == "pg_catalog" => single.as_str(),
         _ => return Err(unknown(&parts.join("."))),
     };
-    let scalar = |name: &str| SCALARS.iter().find(|row| row.3 == name).map(|row| row.0);
+    let scalar = |name: &str| SCALARS.iter().find(|row| row.3 == name && Extension::of_type(row.0).is_none()).map(|row| row.0);
     if let Some(element) = last.strip_prefix('_').filter(|element| scalar(element).is_some()) {
         return custom(&sqlparser::ast::Ident::new(element).into(), modifiers).map(SqlType::array_of);
     }

@@ -166,6 +166,31 @@ impl Dialect for PartitaDialect {
         if matches!(prec, Precedence::Colon) { 0 } else { self.base.prec_value(prec) }
     }
 
+    /// `EXPLAIN (query)`: the parser would read a list of options.
+    fn parse_statement(&self, parser: &mut Parser<'_>) -> Option<Result<sqlparser::ast::Statement, ParserError>> {
+        let begins_query = |token: &Token| match token {
+            Token::Word(word) => matches!(word.keyword, Keyword::SELECT | Keyword::WITH | Keyword::VALUES),
+            other => *other == Token::LParen,
+        };
+        if !parser.peek_keyword(Keyword::EXPLAIN)
+            || parser.peek_nth_token_ref(1).token != Token::LParen
+            || !begins_query(&parser.peek_nth_token_ref(2).token)
+        {
+            return None;
+        }
+        parser.advance_token();
+        Some(parser.parse_query().map(|query| sqlparser::ast::Statement::Explain {
+            describe_alias: sqlparser::ast::DescribeAlias::Explain,
+            analyze: false,
+            verbose: false,
+            query_plan: false,
+            estimate: false,
+            statement: Box::new(sqlparser::ast::Statement::Query(query)),
+            format: None,
+            options: None,
+        }))
+    }
+
     fn parse_column_option(&self, parser: &mut Parser<'_>) -> Result<Option<Result<Option<ColumnOption>, ParserError>>, ParserError> {
         let option = unique_option(parser).or_else(|| crate::sequence_options::identity_option(parser));
         Ok(option.map(|option| option.map(Some)))

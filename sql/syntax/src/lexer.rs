@@ -40,6 +40,9 @@ pub(crate) fn tokens_and_notices(text: &str) -> Result<(Vec<TokenWithSpan>, Vec<
     let mut tokens = join_adjacent_strings(numbers::join(with_operators(text)?, text));
     let mut notices = Vec::new();
     for token in &mut tokens {
+        if let Token::DollarQuotedString(text) = &mut token.token {
+            token.token = Token::SingleQuotedString(std::mem::take(&mut text.value));
+        }
         let Token::Word(word) = &mut token.token else { continue };
         if word.value.is_empty() && word.quote_style == Some('"') {
             let report = Report::new(SqlState::SYNTAX_ERROR, "zero-length delimited identifier at or near \"\"\"\"");

@@ -34,6 +34,7 @@ use crate::rewrite::create_table;
 use crate::statement::copy::{self, CopyClauses};
 use crate::statement::cursor::{self, CursorStatement};
 use crate::statement::database::{self, DatabaseStatement};
+use crate::statement::extension;
 use crate::statement::maintenance::{self, MaintenanceStatement};
 use crate::statement::object::{self, ObjectStatement};
 use crate::statement::partition_clause::{self, PartitionClause};
@@ -240,7 +241,9 @@ impl ParsedStatement {
         rewrite::everywhere(&mut tokens)?;
         self.deferrable = transaction::take_deferrable(&mut tokens);
         self.copy = copy::take(&mut tokens, source)?.map(Arc::new);
-        self.syntax = if role::begins(&tokens) {
+        self.syntax = if extension::begins(&tokens) {
+            object(ObjectStatement::Extension(Box::new(parse_whole(tokens, source, extension::parse)?)))?
+        } else if role::begins(&tokens) {
             let conditions = if is_policy(&tokens) { parenthesized(&tokens) } else { Vec::new() };
             rewrite::expressions(&mut tokens, conditions, source);
             object(ObjectStatement::Role(Box::new(parse_whole(tokens, source, role::parse)?)))?

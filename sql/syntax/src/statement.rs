@@ -8,7 +8,7 @@
 //! | [`object`] | sequences, schemas, REFRESH, SET CONSTRAINTS; dispatches to [`alter_table`], [`alter_type`] and [`trigger`] |
 //! | [`role`] | roles and ownership; dispatches to [`grant`] and [`policy`] |
 //! | [`routine`] | functions, procedures, CALL, DO; dispatches to [`aggregate`] and [`operator_and_cast`] |
-//! | [`cursor`], [`database`], [`maintenance`], [`statistics`], [`transaction`] | as named |
+//! | [`cursor`], [`database`], [`extension`] (and text search), [`maintenance`], [`statistics`], [`transaction`] | as named |
 //! | [`copy`], [`partition_clause`] | clauses that are removed from a statement before `sqlparser` reads the rest |
 
 pub mod aggregate;
@@ -18,6 +18,7 @@ pub mod alter_type;
 pub mod copy;
 pub mod cursor;
 pub mod database;
+pub mod extension;
 pub mod grant;
 pub mod maintenance;
 pub mod object;

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import hashlib
 import json
 import re
@@ -17,6 +18,8 @@ from suites.suite import Suite
 from tables import print_table
 
 PERCENT_MIN = 99
+# Of the tests of one batch.
+RERUNS_MAX = 12
 OUTCOMES = installation.CACHE / "outcomes"
 
 Start = Callable[[], Database]
@@ -76,7 +79,17 @@ def failed_on_partita(runner: Runner, server: Database, expected: Mapping[str, S
     for selector, tests in expected.items():
         if tests:
             outcomes = runner.run(selector, server)
-            errors |= {test: error for test in tests if (error := outcomes.error(test))}
+            failed = {test: error for test in tests if (error := outcomes.error(test))}
+            errors |= failed if len(failed) > RERUNS_MAX else failed_alone(runner, server, selector, failed)
+    return errors
+
+
+def failed_alone(runner: Runner, server: Database, selector: str, failed: Mapping[str, str]) -> dict[str, str]:
+    """A test that fails may skip its cleanup, and so fail the later ones of its batch. These run again, each in a new database."""
+    errors = dict([*failed.items()][:1])
+    for test in [*failed][1:]:
+        if error := dataclasses.replace(runner, only=f"^{re.escape(test)}$").run(selector, server).error(test):
+            errors[test] = error
     return errors
 
 

@@ -107,7 +107,7 @@ impl Report {
             let names: Vec<String> = names.iter().flat_map(|line| line.split(' ')).map(|name| format!("`{name}`")).collect();
             _ = writeln!(out, "- {reason}: {}", names.join(", "));
         }
-        out.push_str("- Functions for XML, text search, large objects and server administration\n");
+        out.push_str("- Functions for text search (covered by tests/slt/text_search), XML, large objects and server administration\n");
         _ = write!(out, "\n{END}");
         out
     }

@@ -10,10 +10,13 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{SCALARS, Scalar, SqlType};
+use common::user_types::extensions::Extension;
+use common::user_types::text_search::SearchObject;
 
 use crate::error::ValueError;
 use crate::numeric::input::parse_oid;
 use crate::text::whitespace::trim;
+use crate::text_search::configurations;
 
 /// What is asked of the catalog. `kind` is the type of the value.
 pub trait ObjectNames: Send + Sync {
@@ -54,9 +57,22 @@ pub(crate) fn text(oid: u32, kind: Scalar) -> String {
     match (oid, kind) {
         (0, Scalar::Regoper | Scalar::Regoperator) => "0".to_owned(),
         (0, _) => "-".to_owned(),
-        (_, Scalar::Regtype) if let Some(ty) = SqlType::from_oid(Oid(oid)) => ty.plain_name(),
-        _ => LENT.with_borrow(Clone::clone).and_then(|names| names.object_name(kind, oid)).unwrap_or_else(|| oid.to_string()),
+        (_, Scalar::Regtype) if let Some(ty) = SqlType::from_oid(Oid(oid)).filter(|ty| Extension::of_type(ty.scalar).is_none()) => {
+            ty.plain_name()
+        }
+        _ => {
+            let lent = LENT.with_borrow(Clone::clone).and_then(|names| names.object_name(kind, oid));
+            let of_search = || search_objects(kind).find(|object| object.oid.0 == oid).map(|object| object.name.clone());
+            let of_extension = || SqlType::from_oid(Oid(oid)).filter(|_| kind == Scalar::Regtype).map(SqlType::plain_name);
+            lent.or_else(of_search).or_else(of_extension).unwrap_or_else(|| oid.to_string())
+        }
     }
+}
+
+/// The built-in text search objects that values of a type can name.
+pub fn search_objects(kind: Scalar) -> impl Iterator<Item = &'static SearchObject> {
+    let all = if matches!(kind, Scalar::Regconfig | Scalar::Regdictionary) { configurations::built_in() } else { &[] };
+    all.iter().filter(move |object| object.is_dictionary() == (kind == Scalar::Regdictionary))
 }
 
 /// The oid of an object by its name, or by its number; 0A000 when that takes the catalog, and it is not at hand.
@@ -70,13 +86,20 @@ pub(crate) fn parse(text: &str, kind: Scalar) -> Result<u32, ValueError> {
     if let Some(ty) = type_by_name(text).filter(|_| kind == Scalar::Regtype) {
         return Ok(ty.oid().0);
     }
+    let bare = text.strip_prefix("pg_catalog.").unwrap_or(text);
+    if let Some(object) =
+        search_objects(kind).find(|object| object.name.eq_ignore_ascii_case(bare) && object.oid != configurations::UNACCENT)
+    {
+        return Ok(object.oid.0);
+    }
     let names = LENT.with_borrow(Clone::clone).ok_or_else(|| Report::unsupported(format!("looking up \"{text}\" in this place")));
     let found = names.and_then(|names| names.object_by_name(kind, text));
     let found = found.map_err(|Report { sqlstate, message, detail, hint, .. }| ValueError::Other { sqlstate, message, detail, hint })?;
     found.ok_or_else(|| undefined_object(text, kind))
 }
 
-fn undefined_object(text: &str, kind: Scalar) -> ValueError {
+/// The error for a name that no object has.
+pub fn undefined_object(text: &str, kind: Scalar) -> ValueError {
     // A name without a schema is shown as it was understood.
     let plain = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).filter(|name| !name.contains('"')).unwrap_or(text);
     let text = if matches!(kind, Scalar::Regnamespace | Scalar::Regrole) { plain } else { text };
@@ -88,6 +111,8 @@ fn undefined_object(text: &str, kind: Scalar) -> ValueError {
         }
         Scalar::Regnamespace => ValueError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{text}\" does not exist")),
         Scalar::Regrole => ValueError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{text}\" does not exist")),
+        Scalar::Regconfig => ValueError::new(SqlState::UNDEFINED_OBJECT, format!("text search configuration \"{plain}\" does not exist")),
+        Scalar::Regdictionary => ValueError::new(SqlState::UNDEFINED_OBJECT, format!("text search dictionary \"{plain}\" does not exist")),
         Scalar::Regcollation => {
             ValueError::new(SqlState::UNDEFINED_OBJECT, format!("collation \"{text}\" for encoding \"UTF8\" does not exist"))
         }
@@ -116,5 +141,5 @@ pub fn type_by_name(name: &str) -> Option<SqlType> {
         other => other,
     };
     let row = SCALARS.iter().find(|row| row.4 == base).or_else(|| SCALARS.iter().find(|row| row.3 == base))?;
-    Some(SqlType { is_array, ..row.0.into() })
+    Some(SqlType { is_array, ..row.0.into() }).filter(|ty| Extension::of_type(ty.scalar).is_none())
 }

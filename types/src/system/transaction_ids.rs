@@ -66,7 +66,7 @@ pub(crate) fn parse_place(text: &str) -> Result<Vec<u8>, ValueError> {
 }
 
 pub(crate) fn write_place(bytes: &[u8], out: &mut Vec<u8>) {
-    if let [a, b, c, d, e, f] = *bytes {
+    if let [a, b, c, d, e, f, ..] = *bytes {
         // Writing to a vector cannot fail.
         let _ = write!(out, "({},{})", u32::from_be_bytes([a, b, c, d]), u16::from_be_bytes([e, f]));
     }

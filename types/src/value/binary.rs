@@ -19,15 +19,20 @@ use crate::datetime::calendar::{
 use crate::datetime::timetz::TimeTz;
 use crate::error::ValueError;
 use crate::geometry;
+use crate::hstore::Hstore;
 use crate::json::parse;
+use crate::ltree;
 use crate::network::{Inet, macaddr8};
 use crate::numeric::decimal;
 use crate::system::transaction_ids::Snapshot;
 use crate::text::bits;
 use crate::text::utf8::read_text;
+use crate::text_search::document::Document;
+use crate::text_search::query::Query;
 use crate::value::text_output::write_label;
 use crate::value::typmod::apply_typmod;
 use crate::value::{array, byte_forms, multirange, range, range_text, record_text, text_input};
+use crate::wire::{Input, incorrect, insufficient};
 
 /// Before the text of a jsonb.
 const JSONB_VERSION: u8 = 1;
@@ -204,49 +209,6 @@ fn end_element(start: usize, out: &mut [u8]) {
     out[start - 4..start].copy_from_slice(&length.to_be_bytes());
 }
 
-/// 22P03.
-fn incorrect(message: &str) -> ValueError {
-    ValueError::new(SqlState::INVALID_BINARY_REPRESENTATION, message)
-}
-
-struct Input<'a> {
-    rest: &'a [u8],
-}
-
-impl<'a> Input<'a> {
-    fn take<const N: usize>(&mut self) -> Result<[u8; N], ValueError> {
-        let (head, rest) = self.rest.split_first_chunk::<N>().ok_or_else(insufficient)?;
-        self.rest = rest;
-        Ok(*head)
-    }
-
-    fn i32(&mut self) -> Result<i32, ValueError> {
-        self.take().map(i32::from_be_bytes)
-    }
-
-    fn i64(&mut self) -> Result<i64, ValueError> {
-        self.take().map(i64::from_be_bytes)
-    }
-
-    fn u16(&mut self) -> Result<u16, ValueError> {
-        self.take().map(u16::from_be_bytes)
-    }
-
-    fn slice(&mut self, length: usize) -> Result<&'a [u8], ValueError> {
-        let (head, rest) = self.rest.split_at_checked(length).ok_or_else(insufficient)?;
-        self.rest = rest;
-        Ok(head)
-    }
-
-    fn all(&mut self) -> &'a [u8] {
-        std::mem::take(&mut self.rest)
-    }
-}
-
-fn insufficient() -> ValueError {
-    ValueError::new(SqlState::PROTOCOL_VIOLATION, "insufficient data left in message")
-}
-
 /// Reads a value from its binary form, which must be used up, and fits it to the type's modifier as an assignment does.
 pub fn parse(bytes: &[u8], ty: SqlType) -> Result<Datum, ValueError> {
     let mut input = Input { rest: bytes };
@@ -294,7 +256,9 @@ fn read_scalar(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> 
         Scalar::Jsonb => Datum::Text(parse::to_jsonb(versioned_text(input, "jsonb version number ")?)?),
         Scalar::Jsonpath => Datum::Text(crate::jsonpath::Path::parse(versioned_text(input, "jsonpath version number: ")?)?.to_string()),
         Scalar::Name => Datum::Text(text_input::truncate_name(read_text(input.all())?).to_owned()),
-        Scalar::Text | Scalar::Varchar | Scalar::Bpchar | Scalar::Unknown => Datum::Text(read_text(input.all())?.to_owned()),
+        Scalar::Text | Scalar::Varchar | Scalar::Bpchar | Scalar::Citext | Scalar::Unknown => {
+            Datum::Text(read_text(input.all())?.to_owned())
+        }
         Scalar::Timetz => Datum::Bytea(TimeTz::from_binary(input.i64()?, input.i32()?)?.to_bytes().to_vec().into()),
         Scalar::Inet | Scalar::Cidr => Datum::Bytea(Inet::read_binary(input.all(), ty.scalar == Scalar::Cidr)?.to_bytes().into()),
         Scalar::Macaddr => Datum::Bytea(input.take::<6>()?.to_vec().into()),
@@ -306,6 +270,12 @@ fn read_scalar(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> 
         Scalar::Geometry(shape) => Datum::Bytea(geometry::read_binary(input.all(), shape)?.into()),
         Scalar::Macaddr8 => Datum::Bytea(macaddr8::read_binary(input.all())?.to_vec().into()),
         Scalar::Bit | Scalar::Varbit => Datum::Text(bits::read_binary(input.all())?),
+        Scalar::Tsvector => Datum::Bytea(Document::read(input)?.normalized().to_bytes()?.into()),
+        Scalar::Tsquery => Datum::Bytea(Query::read(input)?.to_bytes().into()),
+        Scalar::Hstore => Datum::Bytea(Hstore::read(input)?.to_bytes().into()),
+        Scalar::Ltree | Scalar::Lquery | Scalar::Ltxtquery => {
+            Datum::Bytea(ltree::canonical(versioned_text(input, "ltree version number ")?, ty.scalar)?.into())
+        }
         Scalar::Enum(ty) => text_input::parse_enum(read_text(input.all())?, ty)?,
         Scalar::Array(_) => parse(input.all(), ty.element())?,
         Scalar::Row(ty) if !ty.definition().is_anonymous() => record_text::read_binary(input.all(), ty.definition())?,

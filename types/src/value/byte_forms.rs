@@ -9,9 +9,14 @@ use crate::datetime::timetz::TimeTz;
 use crate::error::ValueError;
 use crate::format_settings::FormatSettings;
 use crate::geometry;
+use crate::hstore::Hstore;
+use crate::ltree;
 use crate::network::{self, Inet, macaddr8};
 use crate::system::lsn;
 use crate::system::transaction_ids::{self, Snapshot};
+use crate::text_search::document::Document;
+use crate::text_search::query::Query;
+use crate::text_search::query_text;
 use crate::value::{multirange, range, range_text, record_text};
 
 /// Appends the text of a value; `false` for a bytea.
@@ -31,6 +36,10 @@ pub(crate) fn write_text(bytes: &[u8], ty: SqlType, settings: &FormatSettings, o
         Scalar::Tid => transaction_ids::write_place(bytes, out),
         Scalar::Xid8 => transaction_ids::write_long(bytes, out),
         Scalar::Snapshot | Scalar::TxidSnapshot => transaction_ids::write_snapshot(bytes, out),
+        Scalar::Tsvector => out.extend(Document::from_bytes(bytes).unwrap_or_default().to_string().bytes()),
+        Scalar::Tsquery => out.extend(Query::from_bytes(bytes).unwrap_or_default().to_string().bytes()),
+        Scalar::Hstore => out.extend(Hstore::from_bytes(bytes).unwrap_or_default().to_string().bytes()),
+        Scalar::Ltree | Scalar::Lquery | Scalar::Ltxtquery => out.extend_from_slice(bytes),
         Scalar::Record | Scalar::Row(_) => record_text::write(bytes, ty, settings, out),
         _ => return false,
     }
@@ -44,6 +53,10 @@ pub(crate) fn write_binary(bytes: &[u8], ty: SqlType, out: &mut Vec<u8>) -> bool
         Scalar::Inet | Scalar::Cidr => Inet::from_bytes(bytes).into_iter().for_each(|v| v.write_binary(ty.scalar == Scalar::Cidr, out)),
         Scalar::Range(kind) => range::from_bytes(bytes, kind).iter().for_each(|r| range_text::write_binary(r, kind, out)),
         Scalar::Multirange(kind) => multirange::from_bytes(bytes, kind).iter().for_each(|m| multirange::write_binary(m, kind, out)),
+        // The `ctid` of a row has its key after the six bytes.
+        Scalar::Tid => out.extend(bytes.iter().take(6)),
+        // A version, and the text.
+        Scalar::Ltree | Scalar::Lquery | Scalar::Ltxtquery => out.extend([1].iter().chain(bytes)),
         Scalar::Record | Scalar::Row(_) => record_text::write_binary(bytes, ty, out),
         _ => return false,
     }
@@ -64,6 +77,10 @@ pub(crate) fn parse(text: &str, scalar: Scalar, settings: &FormatSettings) -> Re
         Scalar::Tid => transaction_ids::parse_place(text)?,
         Scalar::Xid8 => transaction_ids::parse_long(text).to_be_bytes().to_vec(),
         Scalar::Snapshot | Scalar::TxidSnapshot => Snapshot::parse(text)?.to_bytes(),
+        Scalar::Tsvector => Document::parse(text)?.to_bytes()?,
+        Scalar::Tsquery => query_text::parse(text, &mut query_text::verbatim)?.to_bytes(),
+        Scalar::Hstore => Hstore::parse(text)?.to_bytes(),
+        Scalar::Ltree | Scalar::Lquery | Scalar::Ltxtquery => ltree::canonical(text, scalar)?.into_bytes(),
         Scalar::Row(ty) if !ty.definition().is_anonymous() => return record_text::parse(text, ty.definition(), settings).map(Some),
         _ => return Ok(None),
     };

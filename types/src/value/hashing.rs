@@ -166,6 +166,7 @@ fn of_value(value: &Datum, ty: SqlType, seed: Seed) -> u64 {
         Datum::Numeric(value) => of_numeric(value, seed),
         Datum::Text(text) => match ty.scalar {
             Scalar::Bpchar => of_bytes(text.trim_end_matches(' ').as_bytes(), seed),
+            Scalar::Citext => of_bytes(common::collations::folded(text).as_bytes(), seed),
             Scalar::Char => of_word(i32::from(byte_of_char(text).cast_signed()).cast_unsigned(), seed),
             Scalar::Jsonb => json::parse_json(text).map_or(0, |value| of_document(&value, seed)),
             _ => of_bytes(text.as_bytes(), seed),

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use common::collations::Collation;
+use common::collations::{Collation, folded};
 use common::datum::Datum;
 use common::interrupt;
 use common::types::{Scalar, SqlType};
@@ -24,6 +24,7 @@ pub fn compare(a: &Datum, b: &Datum, ty: SqlType, collation: Option<Collation>) 
             Scalar::Jsonb => comparison::compare(a, b),
             Scalar::Char => Ok(text_input::byte_of_char(a).cmp(&text_input::byte_of_char(b))),
             Scalar::Bpchar => texts(a.trim_end_matches(' '), b.trim_end_matches(' '), collation),
+            Scalar::Citext => texts(&folded(a), &folded(b), collation),
             _ => texts(a, b, collation),
         },
         (Datum::Bytea(a), Datum::Bytea(b)) if ty.scalar.is_row() => {

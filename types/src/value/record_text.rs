@@ -66,9 +66,11 @@ fn needs_quotes(text: &[u8]) -> bool {
 pub(crate) fn write_binary(bytes: &[u8], ty: SqlType, out: &mut Vec<u8>) {
     let (head, mut count) = (out.len(), 0_i32);
     out.extend_from_slice(&[0; 4]);
+    let mut attributes = ty.row_definition().into_iter().flat_map(RowDefinition::visible);
     each_column(bytes, ty, |_, ty, field| {
         count += 1;
-        out.extend_from_slice(&ty.oid().0.to_be_bytes());
+        let domain = attributes.next().and_then(|(_, attribute)| attribute.domain);
+        out.extend_from_slice(&domain.unwrap_or_else(|| ty.oid()).0.to_be_bytes());
         if *field == Field::Null {
             return out.extend_from_slice(&(-1_i32).to_be_bytes());
         }
@@ -226,7 +228,7 @@ pub(crate) fn read_binary(bytes: &[u8], definition: &RowDefinition) -> Result<Da
     let mut values = Vec::with_capacity(expected);
     for (at, (_, attribute)) in definition.visible().enumerate() {
         let (oid, wanted) = (number(&mut rest)?.cast_unsigned(), attribute.ty.oid().0);
-        if oid != wanted {
+        if oid != wanted && attribute.domain.is_none_or(|domain| domain.0 != oid) {
             let name = attribute.ty.plain_name();
             let message = format!("binary data has type {oid} instead of expected {wanted} ({name}) in record column {}", at + 1);
             return Err(wrong(message));

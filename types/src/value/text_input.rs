@@ -45,7 +45,7 @@ fn parse_scalar(text: &str, ty: SqlType, settings: &FormatSettings) -> Result<Da
         Scalar::Float4 => Datum::Float4(parse_float4(text)?),
         Scalar::Float8 => Datum::Float8(parse_float8(text)?),
         Scalar::Numeric => Datum::Numeric(parse_numeric(text)?),
-        Scalar::Text | Scalar::Varchar | Scalar::Bpchar | Scalar::Unknown => Datum::Text(text.to_owned()),
+        Scalar::Text | Scalar::Varchar | Scalar::Bpchar | Scalar::Citext | Scalar::Unknown => Datum::Text(text.to_owned()),
         Scalar::Name => Datum::Text(truncate_name(text).to_owned()),
         Scalar::Char => Datum::Text(parse_char(text)),
         Scalar::Bytea => Datum::Bytea(parse_bytea(text)?),

@@ -5,6 +5,7 @@ use common::datum::Datum;
 use common::types::{Scalar, SqlType};
 
 use crate::format_settings::{DateFormat, FormatSettings};
+use crate::hstore::Hstore;
 use crate::json::write_string;
 use crate::value::{record_text, text_output};
 
@@ -49,6 +50,7 @@ fn write_datum(value: &Datum, ty: SqlType, settings: &FormatSettings, out: &mut 
             write_array(elements.dimensions(), &mut elements.iter(), ty.element(), settings, out);
         }
         Datum::Text(text) if matches!(ty.scalar, Scalar::Json | Scalar::Jsonb) => out.push_str(text),
+        Datum::Bytea(pairs) if ty.scalar == Scalar::Hstore => out.push_str(&Hstore::from_bytes(pairs).unwrap_or_default().to_json(false)),
         Datum::Bytea(row) if ty.scalar.is_row() => write_row(row, ty, ",", settings, out),
         Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) | Datum::Float4(_) | Datum::Float8(_) | Datum::Numeric(_)
             if !matches!(ty.scalar, Scalar::Enum(_) | Scalar::Money) =>

@@ -46,7 +46,7 @@ pub(crate) struct EntryMaker {
     local: bool,
     indexed: IndexedValues,
     /// Of an inverted index: those of its columns that have tokens.
-    searched: Option<Vec<usize>>,
+    searched: Option<Vec<(usize, SqlType)>>,
     /// Places in the stored row.
     include: Vec<usize>,
     value_types: Vec<SqlType>,
@@ -96,8 +96,8 @@ impl EntryMaker {
             IndexScope::Global { partitioning, .. } => (partitioning.key.clone(), false),
         };
         let missing = table.missing_values();
-        let has_tokens = |at: &usize| searched_type(table, &index.columns[*at]).is_some();
-        let searched = is_inverted(index).then(|| (0..index.columns.len()).filter(has_tokens).collect());
+        let with_tokens = |(at, column)| Some((at, searched_type(table, column)?));
+        let searched = is_inverted(index).then(|| index.columns.iter().enumerate().filter_map(with_tokens).collect());
         let (oid, storage, is_of_mirror) = (index.oid, index.storage, table.is_mirror());
         Ok(Self { oid, storage, is_of_mirror, key, local, indexed, searched, include, value_types, row_types, missing, read })
     }
@@ -121,7 +121,7 @@ impl EntryMaker {
         let (values, mut tokens) = (self.read(row)?, Vec::new());
         if self.indexed.covers(&values)? {
             let indexed = self.indexed.of(&values)?;
-            searched.iter().try_for_each(|at| add_tokens(*at, &indexed[*at], &mut tokens))?;
+            searched.iter().try_for_each(|(at, ty)| add_tokens(*at, *ty, &indexed[*at], &mut tokens))?;
         }
         tokens.sort_unstable();
         tokens.dedup();

@@ -486,6 +486,7 @@ impl Columns {
         let column = |column: &ScanColumn| match *column {
             ScanColumn::RowKey => Ok(RowColumn::Key),
             ScanColumn::RowVersion => Ok(RowColumn::Version),
+            ScanColumn::RowXmin => Ok(RowColumn::Xmin),
             ScanColumn::Stored(place) if place < spec.row_types.len() => Ok(RowColumn::Stored(place)),
             ScanColumn::Stored(_) => Err(Report::internal("a scan wants a column that rows do not have")),
         };

@@ -291,6 +291,7 @@ impl Cluster {
             predicate: None,
             nulls_not_distinct: false,
             damage: None,
+            is_ordered: false,
             method: None,
         };
         let mut list = vec![Change::CreateIndex(index.clone())];

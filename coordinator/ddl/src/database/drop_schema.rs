@@ -14,8 +14,10 @@ use schema::built_in::lookup;
 use schema::names::split_name;
 use sqlparser::ast::ObjectName;
 
+use crate::dependency::extension_dependents;
 use crate::dependency::key_dependents::{drop_foreign_keys, referencing_keys};
 use crate::dependency::relation_dependents::{defaults_using, drop_view_change, heirs, policies_reading, views_reading};
+use crate::dependency::routine_dependents::Removals;
 use crate::dependency::routine_dependents::{objects_built_on, triggers_calling};
 use crate::lookup::built_in_objects;
 use crate::lookup::context::DdlContext;
@@ -36,6 +38,10 @@ fn schema_parts(around: &DdlContext, schema: &Schema) -> Vec<(Oid, String, Chang
         .collect();
     let collations = around.state.collations().filter(|c| c.schema == schema.oid);
     parts.extend(collations.map(|c| (c.oid, format!("collation {}", shown(around, schema, &c.name)), Change::DropCollation(c.oid))));
+    let extensions = around.state.extensions().filter(|installed| installed.schema == schema.oid);
+    parts.extend(extensions.map(|own| (own.oid, format!("extension {}", own.extension.name()), Change::DropExtension(own.oid))));
+    let of_search = around.state.search_objects().filter(|object| object.schema == schema.oid);
+    parts.extend(of_search.map(|object| (object.oid, extension_dependents::described(object), Change::DropSearchObject(object.oid))));
     for ty in around.state.types_in(schema.oid) {
         // What came with a type of ranges goes without a word.
         let is_told = range_of(around, ty).is_none();
@@ -112,6 +118,20 @@ impl Going<'_> {
                 self.changes.push(drop_view_change(&around.state, dependent.view.oid));
             }
         }
+        Ok(())
+    }
+
+    /// What depends, from other schemas, on the extensions and text search objects of this one.
+    fn follow_extensions(&mut self) -> Result<(), Report> {
+        let (around, mut removals) = (self.around, Removals::sparing(&self.gone, &self.around.state));
+        for installed in around.state.extensions().filter(|installed| installed.schema == self.schema) {
+            extension_dependents::add(&mut removals, around, installed.extension)?;
+        }
+        for object in around.state.search_objects().filter(|object| object.schema == self.schema) {
+            extension_dependents::add_of_search_object(&mut removals, around, object)?;
+        }
+        self.listed.extend(removals.sorted().into_iter().cloned());
+        self.changes.extend(removals.into_changes());
         Ok(())
     }
 
@@ -208,6 +228,7 @@ pub(crate) fn drop_schema(
         }
         going.follow(*oid, what)?;
     }
+    going.follow_extensions()?;
     if !parts.is_empty() && !cascade {
         let lines: Vec<String> = going.listed.iter().map(|(name, on)| format!("{name} depends on {on}")).collect();
         let message = format!("cannot drop schema {name} because other objects depend on it");

@@ -1,45 +1,140 @@
-//! CREATE and DROP EXTENSION: of extensions whose functions are part of the server, with nothing to do.
+//! CREATE, ALTER, DROP and COMMENT ON EXTENSION. The code of all extensions is compiled in; the catalog says where their names are visible.
 
+use crate::permissions::privileges::must_own;
+use catalog::rebalance::planning::require_protocol;
+use catalog::state::changes::Change;
 use common::error::Report;
+use common::ids::Oid;
 use common::sqlstate::SqlState;
+use common::user_types::extensions::{Extension, InstalledExtension};
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use schema::built_in::lookup::{EXTENSIONS, OWN};
-use sqlparser::ast::{CreateExtension, DropExtension};
+use schema::built_in::definitions::PG_CATALOG;
+use schema::built_in::lookup::OWN;
+use schema::names::{folded, split_name};
+use sqlparser::ast::Ident;
+use syntax::statement::extension::{Action, ExtensionStatement, NamedOption, Subject};
 
+use crate::change::ids::Ids;
+use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
+use crate::comment;
+use crate::database::text_search;
+use crate::dependency::extension_dependents;
+use crate::dependency::routine_dependents::Removals;
+use crate::lookup::context::DdlContext;
+use crate::lookup::descriptions::skipped_object;
 use crate::permissions::statement_checks::of_extension;
 
-/// CREATE EXTENSION.
-pub fn create(session: &mut SessionState, create: &CreateExtension) -> Result<StatementResult, Report> {
-    let name = &create.name.value;
-    if !EXTENSIONS.iter().any(|known| known.0 == name) {
-        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("extension \"{name}\" is not available"))
-            .with_hint("The extension must first be installed on the system where PostgreSQL is running."));
+pub(crate) async fn execute(session: &mut SessionState, statement: &ExtensionStatement) -> Result<StatementResult, Report> {
+    for _ in 0..ATTEMPTS_MAX {
+        let around = DdlContext::of(session);
+        let changes = match statement.subject {
+            Subject::Extension => changes(session, &around, statement).await?,
+            Subject::Configuration | Subject::Dictionary => text_search::changes(session, &around, statement).await?,
+        };
+        if !changes.is_empty() {
+            require_protocol(&around.state)
+                .map_err(|error| Report { message: format!("{} needs all nodes to run this release", statement.tag()), ..error })?;
+        }
+        if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some() {
+            return Ok(StatementResult::Command(statement.tag()));
+        }
     }
-    if name == OWN {
+    Err(too_many_attempts())
+}
+
+fn installed<'a>(around: &'a DdlContext, name: &str) -> Option<&'a InstalledExtension> {
+    around.state.extensions().find(|installed| installed.extension.name() == name).map(AsRef::as_ref)
+}
+
+fn missing(name: &str) -> Report {
+    Report::new(SqlState::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist"))
+}
+
+async fn changes(session: &mut SessionState, around: &DdlContext, statement: &ExtensionStatement) -> Result<Vec<Change>, Report> {
+    let name = split_name(&statement.name)?.1;
+    match &statement.action {
+        Action::Create { if_not_exists, options } => return create(session, around, &name, *if_not_exists, options).await,
+        Action::Drop { if_exists, others, cascade } => {
+            let names = std::iter::once(&statement.name).chain(others).map(|name| Ok(split_name(name)?.1));
+            return drop(session, around, &names.collect::<Result<Vec<_>, Report>>()?, *if_exists, *cascade);
+        }
+        Action::Members => return Err(Report::unsupported("adding objects to an extension, or removing them,")),
+        _ => {}
+    }
+    let found = installed(around, &name);
+    if found.is_none() && name != OWN {
+        return Err(missing(&name));
+    }
+    let Some(found) = found else { return of_extension(session, &name, false).map(|()| Vec::new()) };
+    must_own(&around.state, session.role(), found.oid, "extension", &name)?;
+    Ok(match &statement.action {
+        Action::Comment(text) => vec![comment::change(found.oid, 0, text.as_deref())],
+        Action::SetSchema(schema) => {
+            vec![Change::PutExtension(InstalledExtension { schema: schema_named(around, &folded(schema))?, ..*found })]
+        }
+        _ => {
+            let message = format!("version \"{}\" of extension \"{name}\" is already installed", found.extension.version());
+            session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            Vec::new()
+        }
+    })
+}
+
+fn schema_named(around: &DdlContext, name: &str) -> Result<Oid, Report> {
+    let found = around.state.schema_named(name).filter(|schema| schema.owner.is_none()).map(|schema| schema.oid);
+    let missing = || Report::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"));
+    found.or((name == "pg_catalog").then_some(PG_CATALOG)).ok_or_else(missing)
+}
+
+/// Any version that is asked for gives the one that there is.
+async fn create(
+    session: &mut SessionState,
+    around: &DdlContext,
+    name: &str,
+    if_not_exists: bool,
+    options: &[NamedOption],
+) -> Result<Vec<Change>, Report> {
+    if name == OWN || installed(around, name).is_some() {
         let report = Report::new(SqlState::DUPLICATE_OBJECT, format!("extension \"{name}\" already exists"));
-        if !create.if_not_exists {
+        if !if_not_exists {
             return Err(report);
         }
         session.notices.push(Report { message: format!("{}, skipping", report.message), ..report });
-    } else {
-        of_extension(session, name, true)?;
+        return Ok(Vec::new());
     }
-    Ok(StatementResult::Command("CREATE EXTENSION".to_owned()))
+    let extension = Extension::named(name).ok_or_else(|| {
+        Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("extension \"{name}\" is not available"))
+            .with_hint("The extension must first be installed on the system where PostgreSQL is running.")
+    })?;
+    of_extension(session, name, true)?;
+    let schema = match options.iter().find(|option| option.0 == "schema") {
+        Some((_, schema)) => schema_named(around, &schema.join("."))?,
+        None => around.new_name(&Ident::with_quote('"', name).into(), false)?.0.oid,
+    };
+    let database = around.state.database_named(&around.settings.database).ok_or_else(|| Report::internal("the database has gone"))?.oid;
+    let oid = Ids::take(session, 1).await?.oid()?;
+    Ok(vec![
+        Change::PutExtension(InstalledExtension { oid, database, schema, extension }),
+        comment::change(oid, 0, Some(extension.comment())),
+    ])
 }
 
-/// DROP EXTENSION.
-pub fn drop(session: &mut SessionState, drop: &DropExtension) -> Result<StatementResult, Report> {
-    for name in drop.names.iter().map(|name| &name.value) {
-        if EXTENSIONS.iter().any(|known| known.0 == name) {
-            of_extension(session, name, false)?;
-            continue;
+fn drop(session: &mut SessionState, around: &DdlContext, names: &[String], if_exists: bool, cascade: bool) -> Result<Vec<Change>, Report> {
+    let (mut removals, mut dropped) = (Removals::default(), Vec::new());
+    for name in names {
+        match installed(around, name) {
+            Some(found) => {
+                must_own(&around.state, session.role(), found.oid, "extension", name)?;
+                extension_dependents::add(&mut removals, around, found.extension)?;
+                dropped.push(Change::DropExtension(found.oid));
+            }
+            None if name == OWN => of_extension(session, name, false)?,
+            None if if_exists => session.notices.push(skipped_object("extension", name)),
+            None => return Err(missing(name)),
         }
-        let message = format!("extension \"{name}\" does not exist");
-        if !drop.if_exists {
-            return Err(Report::new(SqlState::UNDEFINED_OBJECT, message));
-        }
-        session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, format!("{message}, skipping")));
     }
-    Ok(StatementResult::Command("DROP EXTENSION".to_owned()))
+    dropped.dedup();
+    let what = if let [only] = names { format!("extension {only}") } else { "desired object(s)".to_owned() };
+    Ok([removals.decided(session, &what, cascade)?, dropped].concat())
 }

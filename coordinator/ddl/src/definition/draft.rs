@@ -1,5 +1,6 @@
 //! The columns and constraints of a table as written. [`super::table_builder`] turns them into catalog objects.
 
+use crate::expression::stored_expression::unqualified_text;
 use std::sync::Arc;
 
 use binder::expr::type_name::{NamedType, named_type};
@@ -13,13 +14,13 @@ use common::types::{Scalar, SqlType};
 use schema::names::folded;
 use schema::storage_parameters::Parameter;
 use sqlparser::ast::{
-    CheckConstraint, ColumnDef, ColumnOption, ColumnOptionDef, ConstraintCharacteristics, DataType, Expr, GeneratedAs,
+    CheckConstraint, ColumnDef, ColumnOption, ColumnOptionDef, ConstraintCharacteristics, DataType, ExcludeConstraint, Expr, GeneratedAs,
     IndexColumn as IndexColumnTree, IndexOption, NullsDistinctOption, TableConstraint,
 };
 use syntax::sequence_options::{SequenceOptions, of_parser_options};
 
 use crate::definition::foreign_key::{ForeignDraft, deferral};
-use crate::expression::defaults::default_text;
+use crate::expression::defaults::column_default;
 use crate::lookup::collation_names::column_collation;
 use crate::lookup::columns::{attnum, folded_names};
 use crate::lookup::context::DdlContext;
@@ -41,6 +42,15 @@ pub(crate) struct UniqueDraft {
     pub(crate) include: Vec<String>,
     /// The storage parameters of its index.
     pub(crate) parameters: Vec<Parameter>,
+    pub(crate) exclusion: Option<Exclusion>,
+}
+
+/// What an EXCLUDE constraint compares.
+#[derive(Clone, Debug)]
+pub(crate) enum Exclusion {
+    Written(Box<ExcludeConstraint>),
+    /// As a constraint of another table: that table, the index, the operators.
+    Like(Arc<Table>, Arc<Index>, Vec<String>),
 }
 
 /// The parameters of a key, which `syntax::statement::alter_table` stores as index options.
@@ -154,7 +164,7 @@ impl TableDraft {
             ColumnOption::NotNull => column.not_null = true,
             ColumnOption::Default(expr) => {
                 refuse_second(column, Second::Default, table)?;
-                column.default = Some(default_text(expr, &column.name, column.ty, around)?);
+                column.default = column_default(expr, column, around)?;
             }
             ColumnOption::PrimaryKey(key) => {
                 let timing = timing(key.characteristics.as_ref())?;
@@ -173,7 +183,7 @@ impl TableDraft {
                 refuse_second(column, Second::Generated, table)?;
                 column.generated = Some(Generated::Stored);
                 // Bound when all columns are known.
-                column.default = Some(expr.to_string());
+                column.default = Some(unqualified_text(&expr.to_string(), table)?);
             }
             ColumnOption::Generated { generated_as, sequence_options, .. } => {
                 refuse_second(column, Second::Identity, table)?;
@@ -200,6 +210,7 @@ impl TableDraft {
                     timing: timing(key.characteristics.as_ref())?,
                     include: folded_names(&key.include),
                     parameters: key_parameters(&key.index_options),
+                    exclusion: None,
                 });
             }
             TableConstraint::Unique(unique) => {
@@ -208,11 +219,26 @@ impl TableDraft {
                 let name = unique.name.as_ref().map(folded);
                 let timing = timing(unique.characteristics.as_ref())?;
                 let (include, parameters) = (folded_names(&unique.include), key_parameters(&unique.index_options));
-                self.uniques.push(UniqueDraft { name, is_primary: false, columns, nulls_not_distinct, timing, include, parameters });
+                self.uniques.push(UniqueDraft {
+                    name,
+                    is_primary: false,
+                    columns,
+                    nulls_not_distinct,
+                    timing,
+                    include,
+                    parameters,
+                    exclusion: None,
+                });
             }
             TableConstraint::Check(check) => self.checks.push(CheckDraft::of(check, None)),
             TableConstraint::ForeignKey(key) => self.foreign_keys.push(ForeignDraft::of(key, None, None)?),
-            TableConstraint::Exclude(_) => return Err(Report::unsupported("an EXCLUDE constraint")),
+            TableConstraint::Exclude(tree) => self.uniques.push(UniqueDraft {
+                name: tree.name.as_ref().map(folded),
+                timing: timing(tree.characteristics.as_ref())?,
+                include: folded_names(&tree.include),
+                exclusion: Some(Exclusion::Written(Box::new(tree.clone()))),
+                ..UniqueDraft::default()
+            }),
             other => return Err(Report::unsupported(format!("the constraint {other}"))),
         }
         Ok(())

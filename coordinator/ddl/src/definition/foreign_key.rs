@@ -82,9 +82,6 @@ impl TableBuilder<'_> {
     pub(crate) fn foreign_key(&mut self, new: &NewTable, draft: &ForeignDraft) -> Result<ForeignKey, Report> {
         let table = &new.table;
         let parent = self.referenced_table(table, &draft.referenced)?;
-        if parent.is_divided() {
-            return Err(Report::unsupported("a foreign key to a partitioned table"));
-        }
         let is_temporary = |table: &Table| self.state.schema(table.schema).is_some_and(|schema| schema.owner.is_some());
         if is_temporary(table) != is_temporary(&parent) {
             let kind = if is_temporary(table) { "temporary" } else { "permanent" };
@@ -171,7 +168,7 @@ impl TableBuilder<'_> {
             }
         }
         let is_wanted = |columns: &[i16]| columns.len() == wanted.len() && columns.iter().all(|attnum| wanted.contains(attnum));
-        if let Some(unique) = parent.uniques.iter().find(|unique| is_wanted(&unique.columns)) {
+        if let Some(unique) = parent.keys().find(|unique| is_wanted(&unique.columns)) {
             refuse_deferrable(unique, "unique constraint")?;
             return Ok((wanted, by(unique)));
         }

@@ -48,6 +48,11 @@ const OF_AUTOVACUUM: [&str; 15] = [
     "multixact_freeze_table_age",
 ];
 
+/// Whether an index may have this parameter. Those of bloom are the length of its signature and the bits of each column.
+pub(crate) fn is_of_indexes(name: &str) -> bool {
+    OF_INDEXES.contains(&name) || name == "length" || name.strip_prefix("col").is_some_and(|number| number.parse::<u8>().is_ok())
+}
+
 /// Those of indexes, whatever their access method.
 const OF_INDEXES: [&str; 8] = [
     "fillfactor",

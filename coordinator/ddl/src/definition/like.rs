@@ -1,5 +1,6 @@
 //! CREATE TABLE … (LIKE other …): columns of another table, and what the options say of the rest.
 
+use crate::definition::draft::Exclusion;
 use std::sync::Arc;
 
 use catalog::objects::privileges::{ObjectClass, Privileges};
@@ -82,10 +83,10 @@ pub(crate) fn take_indexes(draft: &mut TableDraft, other: &Arc<Table>, around: &
     draft.indexes.extend(indexes.map(|index| (Arc::clone(other), Arc::clone(index))));
     for unique in &other.uniques {
         let columns = unique.columns.iter().filter_map(|a| other.column(*a)).map(|c| c.name.clone()).collect();
-        let nulls_not_distinct = match unique.enforced_by {
-            Enforcement::Index(index) => around.state.index(index).is_some_and(|index| index.nulls_not_distinct),
-            Enforcement::TableKey => false,
-        };
+        let index = if let Enforcement::Index(index) = unique.enforced_by { around.state.index(index) } else { None };
+        let nulls_not_distinct = index.as_ref().is_some_and(|index| index.nulls_not_distinct);
+        let exclusion =
+            index.filter(|_| unique.is_exclusion()).map(|index| Exclusion::Like(Arc::clone(other), index, unique.operators.clone()));
         let timing = other.timing_of(unique);
         draft.uniques.push(UniqueDraft {
             name: None,
@@ -93,6 +94,7 @@ pub(crate) fn take_indexes(draft: &mut TableDraft, other: &Arc<Table>, around: &
             columns,
             nulls_not_distinct,
             timing,
+            exclusion,
             ..UniqueDraft::default()
         });
     }

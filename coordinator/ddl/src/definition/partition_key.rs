@@ -1,9 +1,15 @@
 //! The key of a declaratively partitioned table, and the rule that its unique keys must include it.
 
+use crate::definition::table_builder::ordered;
+use crate::expression::index_expression::computation;
+use crate::expression::stored_expression::unqualified;
+use binder::IndexPart;
 use catalog::objects::declarative_partitions::{PartitionKey, PartitionStrategy};
-use catalog::objects::{Generated, IndexColumn, Table, UniqueConstraint};
+use catalog::objects::{Generated, IndexColumn, RowComputation, Table, UniqueConstraint};
 use common::error::Report;
 use common::sqlstate::SqlState;
+use functions::context::SessionSettings;
+use sqlparser::ast::Expr;
 use syntax::statement::partition_clause::{Method, PartitionClause};
 
 use crate::definition::draft::UniqueDraft;
@@ -13,12 +19,17 @@ pub(crate) fn partition_key(
     clause: Option<&PartitionClause>,
     options: &[(String, String)],
     table: &Table,
+    settings: &SessionSettings,
 ) -> Result<Option<PartitionKey>, Report> {
     let Some(clause) = clause else { return Ok(None) };
     let cuts = |name: &str| matches!(name, "partitions" | "colocate_with" | "policy");
     let is_list = clause.method == Method::List;
     if !is_list && (!clause.splits.is_empty() || options.iter().any(|(name, _)| cuts(name))) {
-        return Ok(None);
+        return if clause.is_declarative() {
+            Err(Report::unsupported("spreading a table over workers by an expression"))
+        } else {
+            Ok(None)
+        };
     }
     let strategy = match clause.method {
         Method::List => PartitionStrategy::List,
@@ -35,11 +46,23 @@ pub(crate) fn partition_key(
             Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, "cannot use generated column in partition key")
                 .with_detail(format!("Column \"{name}\" is a generated column.")))
         }
+        None if name.is_empty() => Ok(0),
         column => column.map(|column| column.attnum).ok_or_else(|| missing(name)),
     });
-    let key = PartitionKey { strategy, columns: columns.collect::<Result<_, _>>()?, is_divided: is_list };
+    let expressions = clause.expressions.iter().map(|tree| key_expression(tree, table, settings)).collect::<Result<_, _>>()?;
+    let key = PartitionKey { strategy, columns: columns.collect::<Result<_, _>>()?, expressions, is_divided: clause.is_declarative() };
     refuse_keys(table, &key)?;
     Ok(Some(key))
+}
+
+fn key_expression(tree: &Expr, table: &Table, settings: &SessionSettings) -> Result<RowComputation, Report> {
+    let bound = computation(&unqualified(tree, table).to_string(), &table.columns, IndexPart::Expression, settings);
+    let bound =
+        bound.map_err(|report| Report { message: report.message.replace("index expression", "partition key expression"), ..report })?;
+    if bound.calls_routines {
+        return Err(Report::unsupported("a partition key that calls user-defined functions"));
+    }
+    ordered(bound.ty).map(|_| bound)
 }
 
 /// What each partition must know by itself: keys without a column of the partition key would need all of them.
@@ -47,14 +70,21 @@ pub(crate) fn refuse_keys(table: &Table, key: &PartitionKey) -> Result<(), Repor
     let names = |unique: &UniqueConstraint| -> Vec<String> {
         unique.columns.iter().filter_map(|attnum| table.column(*attnum)).map(|column| column.name.clone()).collect()
     };
-    table.uniques.iter().try_for_each(|unique| refuse_key(table, key, unique.is_primary, &names(unique)))
+    if table.uniques.iter().any(UniqueConstraint::is_exclusion) && key.is_divided {
+        return Err(no_exclusion());
+    }
+    table.keys().try_for_each(|unique| refuse_key(table, key, unique.is_primary, &names(unique)))
 }
 
 /// 0A000 for a key that lacks a column of the partition key.
 fn refuse_key(table: &Table, key: &PartitionKey, is_primary: bool, columns: &[String]) -> Result<(), Report> {
+    let kind = if is_primary { "PRIMARY KEY" } else { "UNIQUE" };
+    if !key.expressions.is_empty() {
+        return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("unsupported {kind} constraint with partition key definition"))
+            .with_detail(format!("{kind} constraints cannot be used when partition keys include expressions.")));
+    }
     let mut parts = key.columns.iter().filter_map(|attnum| table.column(*attnum));
     let Some(column) = parts.find(|column| !columns.contains(&column.name)) else { return Ok(()) };
-    let kind = if is_primary { "PRIMARY KEY" } else { "UNIQUE" };
     let detail =
         format!("{kind} constraint on table \"{}\" lacks column \"{}\" which is part of the partition key.", table.name, column.name);
     let message = "unique constraint on partitioned table must include all partitioning columns";
@@ -70,9 +100,16 @@ pub(crate) fn refuse_unique_index(table: &Table, columns: &[IndexColumn]) -> Res
 
 /// 0A000 for a new key of a partitioned table that its partitions cannot keep each by itself.
 pub(crate) fn refuse_new_key(table: &Table, new: &UniqueDraft) -> Result<(), Report> {
+    if new.exclusion.is_some() {
+        return if table.is_divided() { Err(no_exclusion()) } else { Ok(()) };
+    }
     table.partition_key.as_ref().map_or(Ok(()), |key| refuse_key(table, key, new.is_primary, &new.columns))
 }
 
 pub(crate) fn invalid_partitioning(message: impl Into<String>) -> Report {
     Report::new(SqlState::INVALID_TABLE_DEFINITION, message)
+}
+
+fn no_exclusion() -> Report {
+    Report::new(SqlState::FEATURE_NOT_SUPPORTED, "exclusion constraints are not supported on partitioned tables")
 }

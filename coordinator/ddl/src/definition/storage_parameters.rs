@@ -1,5 +1,6 @@
 //! Reads and checks the storage parameters of new tables and indexes: their partitioning, co-location, scope and maintenance.
 
+use crate::definition::ignored_options;
 use std::sync::Arc;
 
 use catalog::objects::{Maintenance, PartitionMethod, PartitionPolicy, Table};
@@ -187,7 +188,7 @@ pub(crate) fn index_placement(
         let report = refused("a local index has the partitions of its table");
         return Err(report.with_hint("Use scope = global for an index with partitions of its own."));
     }
-    let is_known = |name: &str| OF_INDEXES.contains(&name) || matches!(name, "fillfactor" | "deduplicate_items");
+    let is_known = |name: &str| OF_INDEXES.contains(&name) || ignored_options::is_of_indexes(name);
     match parameters.iter().find(|(name, _)| !is_known(name)) {
         Some((name, _)) => Err(invalid(format!("unrecognized parameter \"{name}\""))),
         None => Ok(IndexPlacement { local, maintenance, partitions, clause }),

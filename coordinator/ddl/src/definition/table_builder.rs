@@ -1,5 +1,6 @@
 //! Builds the catalog objects of a table or index from its draft: ids, names, keys and partitions.
 
+use crate::definition::inverted::with_tokens;
 use std::sync::Arc;
 
 use binder::pinning::pinned_text;
@@ -145,6 +146,7 @@ impl<'a> TableBuilder<'a> {
         for (from, index) in &draft.indexes {
             let draft = copied_index(index, from, &new.table, &mut self)?;
             let (index, map) = self.index(&new.table, draft)?;
+            let index = with_tokens(self.state, &new.table, &index).map_or(index, |index| Index { state: IndexState::Ready, ..index });
             new.table.indexes.push(index.oid);
             new.indexes.push(index);
             new.maps.extend(map);
@@ -264,6 +266,7 @@ impl<'a> TableBuilder<'a> {
     pub(crate) fn check(&mut self, table: &Table, draft: CheckDraft) -> Result<Check, Report> {
         let CheckDraft { name, expression, no_inherit, not_valid, inheritance } = draft;
         let columns: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
+        let expression = stored_expression::unqualified_text(&expression, &table.name)?;
         binder::bind_check(&expression, &columns, self.settings).map_err(|e| e.report())?;
         let meaning = |text: &str, settings: &SessionSettings| binder::bind_check(text, &columns, settings).ok().map(|bound| bound.expr);
         let expression = pinned_text(&expression, self.settings, meaning)?;
@@ -288,12 +291,16 @@ impl<'a> TableBuilder<'a> {
 
     /// A key or uniqueness constraint, enforced by the table's own key, a local index, or a synchronous global one.
     pub(crate) fn unique(&mut self, new: &mut NewTable, draft: UniqueDraft, state: IndexState) -> Result<(), Report> {
-        let columns = attnums(&new.table.columns, &draft.columns, draft.is_primary)?;
-        let shown: Vec<&str> = if draft.is_primary { Vec::new() } else { draft.columns.iter().map(String::as_str).collect() };
-        let suffix = if draft.is_primary { "pkey" } else { "key" };
         if let Some(name) = draft.name.as_ref().filter(|name| *name == self.name || is_name_taken(self.state, self.schema, name)) {
             return Err(Report::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
         }
+        if let Some(exclusion) = &draft.exclusion {
+            return self.exclusion(new, (&draft, exclusion), state);
+        }
+        let columns = attnums(&new.table.columns, &draft.columns, draft.is_primary)?;
+        let shown: Vec<&str> =
+            if draft.is_primary { Vec::new() } else { draft.columns.iter().chain(&draft.include).map(String::as_str).collect() };
+        let suffix = if draft.is_primary { "pkey" } else { "key" };
         let name = self.constraint_name(draft.name, &shown, suffix);
         let oid = self.ids.oid()?;
         let partitioning = &new.table.partitioning;
@@ -324,6 +331,7 @@ impl<'a> TableBuilder<'a> {
                     predicate: None,
                     nulls_not_distinct: draft.nulls_not_distinct,
                     method: None,
+                    is_ordered: false,
                 },
             )?;
             new.table.indexes.push(index.oid);
@@ -332,7 +340,7 @@ impl<'a> TableBuilder<'a> {
             new.maps.extend(map);
             by
         };
-        new.table.uniques.push(UniqueConstraint { oid, name, is_primary: draft.is_primary, columns, enforced_by });
+        new.table.uniques.push(UniqueConstraint { oid, name, is_primary: draft.is_primary, columns, enforced_by, operators: Vec::new() });
         new.table.triggers.extend(draft.timing.map(|timing| Trigger::of_key(oid, timing)));
         Ok(())
     }
@@ -340,7 +348,9 @@ impl<'a> TableBuilder<'a> {
     /// An index with its map, if it has one of its own.
     pub(crate) fn index(&mut self, table: &Table, draft: IndexDraft<'_>) -> Result<(Index, Option<PartitionMap>), Report> {
         let mut key_columns = Vec::with_capacity(draft.columns.len());
-        let has_entries = Index::has_entries_by(draft.method.as_deref());
+        let mut computations = draft.columns.iter().filter_map(|column| column.expression.as_ref()).chain(&draft.predicate);
+        let is_definition = !draft.unique && computations.any(|computation| computation.calls_routines);
+        let has_entries = !is_definition && (draft.is_ordered || Index::has_entries_by(draft.method.as_deref()));
         for column in draft.columns.iter().filter(|_| has_entries) {
             let plain = match &column.expression {
                 Some(expression) => ordered(expression.ty)?,
@@ -375,6 +385,7 @@ impl<'a> TableBuilder<'a> {
             nulls_not_distinct: draft.nulls_not_distinct,
             method: draft.method,
             damage: None,
+            is_ordered: draft.is_ordered,
         };
         Ok((index, map))
     }
@@ -441,6 +452,7 @@ pub(crate) struct IndexDraft<'a> {
     pub(crate) predicate: Option<RowComputation>,
     pub(crate) nulls_not_distinct: bool,
     pub(crate) method: Option<String>,
+    pub(crate) is_ordered: bool,
 }
 
 pub(crate) fn sorted(attnums: &[i16]) -> Vec<i16> {
@@ -512,7 +524,7 @@ pub(crate) fn key_schema(columns: &[Column], attnums: &[i16], hashed: usize, buc
 }
 
 /// The same index over a table that has copies of the columns.
-fn copied_index<'a>(index: &Index, from: &Table, to: &Table, builder: &mut TableBuilder<'_>) -> Result<IndexDraft<'a>, Report> {
+pub(crate) fn copied_index<'a>(index: &Index, from: &Table, to: &Table, builder: &mut TableBuilder<'_>) -> Result<IndexDraft<'a>, Report> {
     let place = |attnum: i16| {
         let name = from.column(attnum).map(|column| column.name.as_str()).unwrap_or_default();
         let copy = to.column_named(name).map(|column| column.attnum);
@@ -542,5 +554,6 @@ fn copied_index<'a>(index: &Index, from: &Table, to: &Table, builder: &mut Table
         predicate: copy.predicate,
         nulls_not_distinct: index.nulls_not_distinct,
         method: copy.method,
+        is_ordered: copy.is_ordered,
     })
 }

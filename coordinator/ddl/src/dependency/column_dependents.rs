@@ -40,7 +40,6 @@ pub(crate) fn without_column(table: &mut Table, number: i16, around: &DdlContext
         table.checks.iter().filter(|c| names_of(&c.expression, table, bool, around).contains(&number)).map(|c| c.oid).collect();
     table.checks.retain(|c| !checks.contains(&c.oid));
     table.uniques.retain(|u| !u.columns.contains(&number));
-    table.forget_key_checks();
     table.foreign_keys.retain(|key| {
         let names_itself = key.referenced == table.oid && key.referenced_columns.contains(&number);
         !key.columns.contains(&number) && !names_itself
@@ -51,6 +50,8 @@ pub(crate) fn without_column(table: &mut Table, number: i16, around: &DdlContext
         computes || i.columns.iter().any(|c| c.attnum == number) || i.include.contains(&number)
     };
     let gone: Vec<Oid> = indexes.filter(|i| is_of(i)).map(|i| i.oid).collect();
+    table.uniques.retain(|unique| !matches!(unique.enforced_by, catalog::objects::Enforcement::Index(index) if gone.contains(&index)));
+    table.forget_key_checks();
     let owned = around.state.sequences_of(table.oid).filter(|s| s.owner.is_some_and(|o| o.attnum == number));
     let mut changes: Vec<Change> = owned.map(|s| Change::DropSequence(s.oid)).collect();
     changes.extend(gone.into_iter().map(Change::DropIndex));

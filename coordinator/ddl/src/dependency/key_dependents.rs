@@ -43,8 +43,8 @@ pub(crate) fn referencing_keys(
     depends: impl Fn(&Table, &ForeignKey) -> bool,
 ) -> Vec<DependentKey> {
     let mut found = Vec::new();
-    for child in around.state.referencing(parent.oid) {
-        let keys = child.foreign_keys.iter().filter(|key| key.referenced == parent.oid && depends(child, key));
+    for (named, child) in around.state.referencing_rows_of(parent) {
+        let keys = child.foreign_keys.iter().filter(|key| key.referenced == named && depends(child, key));
         found.extend(keys.map(|key| DependentKey { child: Arc::clone(child), key: key.clone(), on: on.to_owned() }));
     }
     found.sort_by_key(|dependent| dependent.key.oid);

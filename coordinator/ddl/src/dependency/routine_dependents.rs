@@ -10,6 +10,7 @@ use binder::pinning::uses;
 use catalog::objects::operators::{CastMethod, Operator};
 use catalog::objects::routines::Routine;
 use catalog::objects::{Generated, Table};
+use catalog::state::CatalogState;
 use catalog::state::changes::{Change, RoleChange};
 use common::error::Report;
 use common::ids::Oid;
@@ -23,7 +24,7 @@ use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::{cascades_to, describe_cast, describe_policy, describe_relation, operator_signature, routine_signature};
 
 /// Something that goes with a function.
-enum Caller {
+pub(crate) enum Caller {
     Default(Arc<Table>, i16),
     /// A generated column.
     Column(Arc<Table>, i16),
@@ -52,25 +53,42 @@ pub(crate) struct Removals {
     tables: BTreeMap<Oid, Table>,
     types: BTreeMap<Oid, UserType>,
     changes: Vec<Change>,
+    /// What goes anyway, and is left out.
+    spared: Vec<Oid>,
 }
 
 impl Removals {
+    /// Without these objects and their parts.
+    pub(crate) fn sparing(gone: &[Oid], state: &CatalogState) -> Self {
+        let parts = gone.iter().filter_map(|oid| state.table(*oid)).flat_map(|table| {
+            let of_constraints = table.checks.iter().map(|check| check.oid).chain(table.triggers.iter().map(|trigger| trigger.oid));
+            of_constraints.chain(table.indexes.iter().copied()).collect::<Vec<_>>()
+        });
+        Self { spared: parts.chain(gone.iter().copied()).collect(), ..Self::default() }
+    }
+
     /// Something that has its changes already: its name, and what it depends on.
     pub(crate) fn add(&mut self, oid: Oid, name: String, on: &str, changes: Vec<Change>) {
-        self.found.push((oid, vec![(name, on.to_owned())]));
-        self.changes.extend(changes);
+        if !self.spared.contains(&oid) {
+            self.found.push((oid, vec![(name, on.to_owned())]));
+            self.changes.extend(changes);
+        }
     }
 
     /// What calls something; behind `made`, where that is an operator that goes with its function.
     pub(crate) fn add_callers(&mut self, around: &DdlContext, called: &Called, made: Option<Oid>) -> Result<(), Report> {
-        let mut callers = callers(around, called.oid);
+        self.add_found(around, users(around, Some(called.oid), &|text| uses(text, called.oid)), &called.described, made)
+    }
+
+    /// The same for definitions that were found in another way.
+    pub(crate) fn add_found(&mut self, around: &DdlContext, mut callers: Found, on: &str, made: Option<Oid>) -> Result<(), Report> {
         callers.sort_by_key(|(oid, ..)| *oid);
         for (oid, name, caller) in callers {
             let is_known = |lines: &[(String, String)]| lines.iter().any(|(known, _)| *known == name);
-            if self.found.iter().any(|(_, lines)| is_known(lines)) {
+            if self.spared.contains(&oid) || self.found.iter().any(|(_, lines)| is_known(lines)) {
                 continue;
             }
-            let mut lines = vec![(name, called.described.clone())];
+            let mut lines = vec![(name, on.to_owned())];
             if let Caller::View(view) = &caller {
                 for dependent in views_reading(&around.state, *view) {
                     lines.push((describe_relation(around, dependent.view.oid), describe_relation(around, dependent.of)));
@@ -140,7 +158,7 @@ impl Removals {
         Ok(self.into_changes())
     }
 
-    fn sorted(&self) -> Vec<&(String, String)> {
+    pub(crate) fn sorted(&self) -> Vec<&(String, String)> {
         let mut found: Vec<_> = self.found.iter().collect();
         found.sort_by_key(|(oid, _)| *oid);
         found.into_iter().flat_map(|(_, lines)| lines).collect()
@@ -157,7 +175,7 @@ impl Removals {
     }
 
     /// The changes that drop it, each once.
-    fn into_changes(self) -> Vec<Change> {
+    pub(crate) fn into_changes(self) -> Vec<Change> {
         let altered = self.tables.into_values().map(Change::AlterTable).chain(self.types.into_values().map(Change::AlterType));
         let mut changes: Vec<Change> = Vec::with_capacity(self.changes.len());
         for change in self.changes.into_iter().chain(altered) {
@@ -169,44 +187,49 @@ impl Removals {
     }
 }
 
-type Found = Vec<(Oid, String, Caller)>;
+pub(crate) type Found = Vec<(Oid, String, Caller)>;
 
-/// The definitions that call something.
-fn callers(around: &DdlContext, called: Oid) -> Found {
+/// The definitions with a text that `uses` something: among those that mention an object, or among all.
+pub(crate) fn users(around: &DdlContext, mentioned: Option<Oid>, uses: &dyn Fn(&str) -> bool) -> Found {
     let state = &around.state;
+    macro_rules! among {
+        ($mentioning:ident, $all:ident) => {
+            mentioned.map_or_else(|| state.$all().collect::<Vec<_>>(), |oid| state.$mentioning(oid).collect()).into_iter()
+        };
+    }
     let mut found = Vec::new();
-    for table in state.tables_mentioning(called) {
+    for table in among!(tables_mentioning, tables) {
         match &table.materialized {
-            Some(view) if uses(&view.query.text, called) => {
+            Some(view) if uses(&view.query.text) => {
                 found.push((table.oid, describe_relation(around, table.oid), Caller::View(table.oid)));
             }
             Some(_) => {}
-            None => of_table(around, table, called, &mut found),
+            None => of_table(around, table, uses, &mut found),
         }
     }
-    for view in state.views_mentioning(called).filter(|view| uses(&view.query.text, called)) {
+    for view in among!(views_mentioning, views).filter(|view| uses(&view.query.text)) {
         found.push((view.oid, describe_relation(around, view.oid), Caller::View(view.oid)));
     }
     for policy in
-        state.policies_mentioning(called).filter(|policy| policy.using.iter().chain(&policy.check).any(|query| uses(&query.text, called)))
+        among!(policies_mentioning, policies).filter(|policy| policy.using.iter().chain(&policy.check).any(|query| uses(&query.text)))
     {
         found.push((policy.oid, describe_policy(around, policy), Caller::Policy(policy.oid)));
     }
-    for ty in state.types_mentioning(called) {
+    for ty in among!(types_mentioning, all_user_types) {
         let Some(domain) = ty.domain() else { continue };
-        if domain.default.as_ref().is_some_and(|text| uses(text, called)) {
+        if domain.default.as_ref().is_some_and(|text| uses(text)) {
             found.push((ty.oid, format!("type {}", ty.value_type().plain_name()), Caller::Type(Arc::clone(ty))));
             continue;
         }
-        let checks = domain.checks.iter().filter(|check| uses(&check.expression, called));
+        let checks = domain.checks.iter().filter(|check| uses(&check.expression));
         found.extend(checks.map(|check| (check.oid, format!("constraint {}", check.name), Caller::TypeCheck(Arc::clone(ty), check.oid))));
     }
     found
 }
 
-fn of_table(around: &DdlContext, table: &Arc<Table>, called: Oid, found: &mut Found) {
+fn of_table(around: &DdlContext, table: &Arc<Table>, uses: &dyn Fn(&str) -> bool, found: &mut Found) {
     let name = describe_relation(around, table.oid);
-    for column in table.visible_columns().filter(|column| column.default.as_ref().is_some_and(|text| uses(text, called))) {
+    for column in table.visible_columns().filter(|column| column.default.as_ref().is_some_and(|text| uses(text))) {
         if column.generated == Some(Generated::Stored) {
             found.push((table.oid, format!("column {} of {name}", column.name), Caller::Column(Arc::clone(table), column.attnum)));
         } else {
@@ -214,16 +237,16 @@ fn of_table(around: &DdlContext, table: &Arc<Table>, called: Oid, found: &mut Fo
             found.push((table.oid, what, Caller::Default(Arc::clone(table), column.attnum)));
         }
     }
-    for check in table.checks.iter().filter(|check| uses(&check.expression, called)) {
+    for check in table.checks.iter().filter(|check| uses(&check.expression)) {
         found.push((check.oid, format!("constraint {} on {name}", check.name), Caller::Check(Arc::clone(table), check.oid)));
     }
     for index in around.state.indexes_of(table) {
         let mut parts = index.columns.iter().filter_map(|column| column.expression.as_ref()).chain(&index.predicate);
-        if parts.any(|part| uses(&part.text, called)) {
+        if parts.any(|part| uses(&part.text)) {
             found.push((index.oid, format!("index {}", index.name), Caller::Index(index.oid)));
         }
     }
-    for trigger in table.triggers.iter().filter(|trigger| trigger.condition.as_ref().is_some_and(|text| uses(text, called))) {
+    for trigger in table.triggers.iter().filter(|trigger| trigger.condition.as_ref().is_some_and(|text| uses(text))) {
         found.push((trigger.oid, format!("trigger {} on {name}", trigger.name), Caller::Trigger(Arc::clone(table), trigger.oid)));
     }
 }

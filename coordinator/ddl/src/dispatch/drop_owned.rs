@@ -33,7 +33,8 @@ pub(super) async fn drop_objects(session: &mut SessionState, roles: &[RoleName],
         state.user_type(oid).is_some_and(|ty| matches!(ty.kind, common::user_types::UserTypeKind::Multirange(_)))
             || state.routine(oid).is_some_and(|routine| schema::routine_signatures::constructed(routine).is_some())
     };
-    for kind in ["view", "materialized view", "table", "sequence", "operator", "function", "type", "collation", "schema"] {
+    let others = ["text search configuration", "text search dictionary", "extension", "schema"];
+    for kind in ["view", "materialized view", "table", "sequence", "operator", "function", "type", "collation"].into_iter().chain(others) {
         // What went with another one is there no more; what goes with its table has no life of its own.
         let now = session.state();
         let goes_along = |oid: Oid| now.sequence(oid).is_some_and(|sequence| sequence.owner.is_some());
@@ -84,6 +85,10 @@ fn drop_statements(state: &CatalogState, objects: impl Iterator<Item = Oid>, kin
             let left = operator.left.as_ref().map_or_else(|| "NONE".to_owned(), RoutineType::name);
             let text = format!("DROP OPERATOR {schema}.{}({left},{}){how}", operator.name, operator.right.name());
             statements.push(DropStatement::Text(text));
+        } else if let Some(installed) = state.extensions().find(|installed| installed.oid == oid) {
+            statements.push(DropStatement::Text(format!("DROP EXTENSION {}{how}", quoted(installed.extension.name()))));
+        } else if let Some(object) = state.search_objects().find(|object| object.oid == oid) {
+            statements.extend(in_schema(object.schema, &object.name).map(|name| DropStatement::Text(format!("DROP {kind} {name}{how}"))));
         } else if let Some(ty) = state.user_type(oid).filter(|ty| ty.domain().is_some()) {
             let Some(name) = in_schema(ty.schema, &ty.name) else { continue };
             let behavior = if cascade { DropBehavior::Cascade } else { DropBehavior::Restrict };

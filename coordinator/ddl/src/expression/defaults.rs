@@ -28,6 +28,13 @@ pub(crate) fn default_text(expr: &Expr, name: &str, ty: SqlType, around: &DdlCon
     pinned_text(&text, &around.settings, meaning)
 }
 
+/// The default of a column; `None` for NULL, which is the same as none unless a domain or a cast to the column's length has a say.
+pub(crate) fn column_default(expr: &Expr, column: &Column, around: &DdlContext) -> Result<Option<String>, Report> {
+    let text = default_text(expr, &column.name, column.ty, around)?;
+    let is_null = matches!(expr, Expr::Value(value) if value.value == sqlparser::ast::Value::Null);
+    Ok((!is_null || column.domain.is_some() || column.ty != column.ty.without_typmod()).then_some(text))
+}
+
 fn refuse_subquery(expr: &datafusion::logical_expr::Expr, place: &str) -> Result<(), Report> {
     match functions::effects::has_subquery(expr) {
         true => Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot use subquery in {place}"))),
@@ -51,7 +58,7 @@ pub(crate) fn check_generated(columns: &mut [Column], is_new: impl Fn(&Column) -
             return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message)
                 .with_detail("A generated column cannot reference another generated column."));
         }
-        if query::row_expression::is_volatile(&bound.expr)? {
+        if !functions::routines::is_immutable(&bound.expr, &settings.routines) {
             return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, "generation expression is not immutable"));
         }
         let ty = column.ty;

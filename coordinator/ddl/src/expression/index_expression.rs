@@ -7,15 +7,36 @@ use catalog::objects::{Column, Index, IndexColumn, RowComputation, Table};
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use functions::context::SessionSettings;
-use query::row_expression::is_volatile;
+use functions::routines::{has_call, is_immutable};
 use query::stored_expression;
+use schema::operator_classes;
 use sqlparser::ast::{DataType, Expr};
 
-use crate::expression::stored_expression::renamed_in;
+use crate::expression::stored_expression::{renamed_in, unqualified};
 use crate::lookup::context::DdlContext;
 
-/// One element of CREATE INDEX: a column, or an expression.
-pub(crate) fn element(
+/// The elements of an index of an access method, with their names.
+pub(crate) fn elements(
+    trees: &[sqlparser::ast::IndexColumn],
+    table: &Table,
+    settings: &SessionSettings,
+    method: Option<&str>,
+) -> Result<(Vec<IndexColumn>, Vec<String>), Report> {
+    let is_ordered = Index::has_entries_by(method);
+    let (mut columns, mut shown) = (Vec::new(), Vec::new());
+    for tree in trees {
+        let column = element(tree, table, settings, &shown, is_ordered)?;
+        if let Some(method) = method.filter(|_| !is_ordered) {
+            operator_classes::check(method, column.operator_class.as_deref(), column.ty(table), settings.types.extensions())?;
+        }
+        shown.extend(index_column_name(table, &column));
+        columns.push(column);
+    }
+    Ok((columns, shown))
+}
+
+/// A column, or an expression.
+fn element(
     tree: &sqlparser::ast::IndexColumn,
     table: &Table,
     settings: &SessionSettings,
@@ -24,7 +45,8 @@ pub(crate) fn element(
 ) -> Result<IndexColumn, Report> {
     let options = &tree.column.options;
     let descending = matches!(options.sort, Some(sqlparser::ast::OrderBySort::Desc));
-    let (expression, collation) = match bare(&tree.column.expr) {
+    let unqualified = unqualified(&tree.column.expr, table);
+    let (expression, collation) = match bare(&unqualified) {
         Expr::Collate { expr, collation } => (bare(expr), Some(named_collation(collation, settings).map_err(|e| e.report())?)),
         other => (other, None),
     };
@@ -52,7 +74,7 @@ pub(crate) fn element(
 
 /// The condition of a partial index.
 pub(crate) fn predicate(tree: &Expr, table: &Table, settings: &SessionSettings) -> Result<RowComputation, Report> {
-    computation(&bare(tree).to_string(), &table.columns, IndexPart::Predicate, settings)
+    computation(&unqualified(bare(tree), table).to_string(), &table.columns, IndexPart::Predicate, settings)
 }
 
 fn bare(expr: &Expr) -> &Expr {
@@ -91,7 +113,7 @@ fn ordering_class(name: &sqlparser::ast::ObjectName) -> Result<String, Report> {
         "range",
         "char",
     ];
-    if pattern || known.contains(&base) || more.contains(&base) {
+    if pattern || known.contains(&base) || more.contains(&base) || operator_classes::named("btree", &name).is_some() {
         return Ok(name);
     }
     Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("operator class \"{name}\" does not exist for access method \"btree\"")))
@@ -127,19 +149,23 @@ fn free_name(name: String, taken: &[String]) -> String {
 }
 
 /// Binds an expression over the stored row.
-fn computation(text: &str, columns: &[Column], part: IndexPart, settings: &SessionSettings) -> Result<RowComputation, Report> {
-    // What has no name cannot be named.
-    let name = |column: &Column| if column.dropped || column.hidden { format!("\u{1}{}", column.attnum) } else { column.name.clone() };
-    let stored: Vec<_> = columns.iter().map(|column| (name(column), column.ty, column.collation)).collect();
+pub(crate) fn computation(text: &str, columns: &[Column], part: IndexPart, settings: &SessionSettings) -> Result<RowComputation, Report> {
+    let stored = schema::sync_index::stored_columns(columns);
     let bound = binder::bind_index_part(text, &stored, part, settings).map_err(|e| e.report())?;
-    if is_volatile(&bound.expr)? {
+    if !is_immutable(&bound.expr, &settings.routines) {
         let message = format!("functions in {} must be marked IMMUTABLE", part.singular());
         return Err(Report::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     }
     let meaning =
         |text: &str, settings: &SessionSettings| binder::bind_index_part(text, &stored, part, settings).ok().map(|bound| bound.expr);
     let text = pinned_text(text, settings, meaning)?;
-    Ok(RowComputation { name: String::new(), text, ty: bound.ty, code: stored_expression::encode(&bound.expr)? })
+    Ok(RowComputation {
+        name: String::new(),
+        text,
+        ty: bound.ty,
+        code: stored_expression::encode(&bound.expr)?,
+        calls_routines: has_call(&bound.expr),
+    })
 }
 
 /// The index over other columns at the same places: of other types, or with other names in the texts.
@@ -148,11 +174,23 @@ pub(crate) fn bound_again(index: &Index, columns: &[Column], settings: &SessionS
     for expression in new.columns.iter_mut().filter_map(|column| column.expression.as_mut()) {
         let fresh = computation(&expression.text, columns, IndexPart::Expression, &reader)?;
         (expression.ty, expression.code) = (fresh.ty, fresh.code);
+        keep_kind(expression, fresh.calls_routines)?;
     }
     if let Some(predicate) = &mut new.predicate {
-        predicate.code = computation(&predicate.text, columns, IndexPart::Predicate, &reader)?.code;
+        let fresh = computation(&predicate.text, columns, IndexPart::Predicate, &reader)?;
+        predicate.code = fresh.code;
+        keep_kind(predicate, fresh.calls_routines)?;
     }
     Ok(new)
+}
+
+/// Workers maintain an index whose functions were inlined, and could not go on with one that was replaced by another kind.
+fn keep_kind(old: &RowComputation, calls_routines: bool) -> Result<(), Report> {
+    if calls_routines && !old.calls_routines {
+        let report = Report::unsupported(format!("rebuilding an index on {} after its function has changed", old.text));
+        return Err(report.with_hint("Drop the index and create it again."));
+    }
+    Ok(())
 }
 
 /// Whether an index computes something of a column.

@@ -1,5 +1,6 @@
 //! Expressions as the catalog keeps them: SQL text in which sequences stand by oid, so that they may be renamed.
 
+use catalog::objects::Table;
 use std::ops::ControlFlow;
 
 use common::error::{Report, SqlError};
@@ -24,6 +25,32 @@ pub(crate) fn stored_text(expr: &Expr, around: &DdlContext) -> Result<String, Re
         ControlFlow::Break(report) => Err(report),
         ControlFlow::Continue(()) => Ok(expr.to_string().replace("'::REGCLASS", "'::regclass")),
     }
+}
+
+/// An expression over a table's rows with `table.column` as `column`, so that the table may be renamed.
+pub(crate) fn unqualified(expr: &Expr, table: &Table) -> Expr {
+    without_qualifier(expr, &table.name)
+}
+
+/// The same for SQL text.
+pub(crate) fn unqualified_text(text: &str, table: &str) -> Result<String, Report> {
+    let expr = syntax::parse::parse_expression(text)?;
+    let bare = without_qualifier(&expr, table);
+    Ok(if bare == expr { text.to_owned() } else { bare.to_string() })
+}
+
+fn without_qualifier(expr: &Expr, table: &str) -> Expr {
+    let mut expr = expr.clone();
+    let _ = visit_expressions_mut(&mut expr, |part| {
+        if let Expr::CompoundIdentifier(parts) = part
+            && let [.., qualifier, column] = parts.as_slice()
+            && folded(qualifier) == table
+        {
+            *part = Expr::Identifier(column.clone());
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    expr
 }
 
 /// Whether an expression names columns; words that are functions without parentheses are none.

@@ -4,42 +4,42 @@
 //! it, so that every write planned without the index is refused and planned again. Then its entries are made: a local index's by the workers, a
 //! synchronous global one's here (each row locked while its entry is written), an asynchronous one's by its feed. At last it is *ready*.
 
+use common::user_types::extensions::Extension;
+use executor::routine_calls::answering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use catalog::objects::{Index, IndexScope, IndexState, Maintenance, PartitionMap, Table};
+use catalog::objects::{Enforcement, Index, IndexScope, IndexState, Maintenance, PartitionMap, Table};
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, Oid, PartitionId};
 use common::sqlstate::SqlState;
-use common::types::Scalar;
 use executor::constraints::unique_keys::duplicated;
 use executor::locks::lock_rows::try_lock_keys;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use rpc::worker_api::{FoundRow, GetRequest, LockMode, LockWait, LockedRow, PartitionRef, Precondition, ReadAt, ReadContext, WaitLimit};
 use schema::names::folded;
-use schema::operator_classes;
 use schema::storage_parameters::IndexShape;
 use schema::sync_index::SyncIndex;
 use schema::target_table::TargetTable;
 use schema::write_set::{RefusalKind, WriteSet};
 use sqlparser::ast::{CreateIndex, Expr, Ident, ObjectName};
 use syntax::ident::{is_only, without_only};
-use syntax::statement::partition_clause::{Method, PartitionClause};
+use syntax::statement::partition_clause::PartitionClause;
 use txn::transaction::{Committed, Transaction};
 
 use crate::change::ids::Ids;
 use crate::change::name_locks;
-use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts, with_next_epochs};
+use crate::change::proposal::{ATTEMPTS_MAX, propose, propose_now, too_many_attempts, with_next_epochs};
 use crate::change::table_locks::locked_in;
 use crate::change::transaction::end_alone;
+use crate::definition::inverted::with_tokens;
 use crate::definition::partition_key::refuse_unique_index;
 use crate::definition::storage_parameters::{self, option_value};
-use crate::definition::table_builder::{IndexDraft, TableBuilder};
-use crate::expression::index_expression::{self, index_column_name};
-use crate::index::inverted::with_tokens;
+use crate::definition::table_builder::{IndexDraft, TableBuilder, copied_index};
+use crate::expression::index_expression;
 use crate::index::partition_indexes;
 use crate::index::progress::{self, Progress};
 use crate::index::transactional_build::{self, RowBatches};
@@ -60,8 +60,8 @@ pub(crate) async fn execute(
     create: &CreateIndex,
     clause: Option<&PartitionClause>,
 ) -> Result<StatementResult, Report> {
-    if clause.is_some_and(|clause| clause.method == Method::List) {
-        return Err(Report::unsupported("PARTITION BY LIST of an index"));
+    if clause.is_some_and(PartitionClause::is_declarative) {
+        return Err(Report::unsupported("PARTITION BY a list or an expression of an index"));
     }
     let is_alone = is_only(&create.table_name);
     let create = &CreateIndex { table_name: without_only(&create.table_name), ..create.clone() };
@@ -150,6 +150,32 @@ async fn execute_locking(
     Err(too_many_attempts())
 }
 
+/// Gives a table that becomes a partition those indexes of the partitioned table that it lacks, apart from those of constraints.
+pub(crate) async fn add_missing(session: &mut SessionState, whole: &Table, table: Oid) -> Result<(), Report> {
+    let state = session.state();
+    let of_constraint = |index: &Index| whole.uniques.iter().any(|unique| unique.enforced_by == Enforcement::Index(index.oid));
+    for model in state.indexes_of(whole).filter(|index| !of_constraint(index)) {
+        let around = DdlContext::of(session);
+        let Some(table) = around.state.table(table).filter(|table| !partition_indexes::has_all(&around, table, whole, model)) else {
+            continue;
+        };
+        let mut ids =
+            Ids::take(session, 4 + storage_parameters::index_partitions_max(&around.state, &table, None, &model.options)?).await?;
+        let mut builder = TableBuilder::of(&around, &table, &mut ids);
+        let draft = copied_index(model, whole, &table, &mut builder)?;
+        let (index, map) = builder.index(&table, draft)?;
+        let plain = Index { state: if index.has_entries() { IndexState::Building } else { IndexState::Ready }, ..index };
+        let index = with_tokens(&around.state, &table, &plain).unwrap_or(plain);
+        let (oid, is_built) = (index.oid, index.state == IndexState::Ready);
+        let maps = map.into_iter().chain([with_next_epochs(&around.state, &table)?]).map(Change::PutPartitionMap);
+        propose_now(session, &std::iter::once(Change::CreateIndex(index)).chain(maps).collect::<Vec<_>>()).await?;
+        if !is_built {
+            build(session, session.state().version(), oid, "ALTER TABLE").await?;
+        }
+    }
+    Ok(())
+}
+
 /// The options of `WITH (name = value, …)`.
 fn options(create: &CreateIndex) -> Vec<(String, String)> {
     let pair = |expr: &Expr| match expr {
@@ -168,24 +194,14 @@ fn define(
     given: Option<String>,
     ids: &mut Ids,
 ) -> Result<(Index, Option<PartitionMap>), Report> {
-    let method = access_method(create)?;
-    let has_entries = Index::has_entries_by(method.as_deref());
-    let mut columns = Vec::with_capacity(create.columns.len());
-    let mut shown: Vec<String> = Vec::with_capacity(create.columns.len());
-    for tree in &create.columns {
-        let column = index_expression::element(tree, table, &around.settings, &shown, has_entries)?;
-        if let Some(method) = method.as_deref().filter(|_| !has_entries) {
-            let ty = column.expression.as_ref().map(|e| e.ty).or_else(|| table.column(column.attnum).map(|c| c.ty));
-            operator_classes::check(method, column.operator_class.as_deref(), ty.unwrap_or(Scalar::Unknown.into()))?;
-        }
-        if create.unique {
-            let own = table.column(column.attnum).and_then(|column| column.collation);
-            refuse_loose_key(column.collation.or(own))?;
-        }
-        shown.extend(index_column_name(table, &column));
-        columns.push(column);
+    let method = access_method(create, around)?;
+    let (columns, shown) = index_expression::elements(&create.columns, table, &around.settings, method.as_deref())?;
+    for column in columns.iter().filter(|_| create.unique) {
+        refuse_loose_key(column.collation.or(table.column(column.attnum).and_then(|column| column.collation)))?;
     }
     let predicate = create.predicate.as_ref().map(|tree| index_expression::predicate(tree, table, &around.settings)).transpose()?;
+    let calls_routines = columns.iter().filter_map(|column| column.expression.as_ref()).chain(&predicate).any(|part| part.calls_routines);
+    let has_entries = Index::has_entries_by(method.as_deref()) && (create.unique || !calls_routines);
     let include: Result<Vec<i16>, Report> = folded_names(&create.include).iter().map(|name| column_of(table, name)).collect();
     let shape = IndexShape { columns: &columns, unique: create.unique, has_entries };
     let placement = storage_parameters::index_placement(table, shape, clause, &options(create))?;
@@ -196,7 +212,7 @@ fn define(
         columns,
         include: include?,
         unique: create.unique,
-        local: placement.local,
+        local: placement.local && !(calls_routines && create.unique),
         maintenance: placement.maintenance,
         partitions: placement.partitions,
         clause: placement.clause.as_ref(),
@@ -205,6 +221,7 @@ fn define(
         predicate,
         nulls_not_distinct: create.nulls_distinct == Some(false),
         method,
+        is_ordered: false,
     };
     let (index, map) = builder.index(table, draft)?;
     Ok((with_tokens(&around.state, table, &index).unwrap_or(index), map))
@@ -212,7 +229,7 @@ fn define(
 
 /// The access method, if it is none but the usual one. Those whose indexes find no more than ordinary ones do are taken for these; those that look
 /// into values are known ([`Index::has_entries`]).
-fn access_method(create: &CreateIndex) -> Result<Option<String>, Report> {
+fn access_method(create: &CreateIndex, around: &DdlContext) -> Result<Option<String>, Report> {
     let Some(using) = &create.using else { return Ok(None) };
     let name = using.to_string().to_lowercase();
     let refused =
@@ -220,6 +237,7 @@ fn access_method(create: &CreateIndex) -> Result<Option<String>, Report> {
     match name.as_str() {
         "btree" => return Ok(None),
         "hash" | "brin" | "gin" | "gist" | "spgist" => {}
+        "bloom" if around.settings.types.extensions().has(Some(Extension::Bloom)) => {}
         _ => return Err(Report::new(SqlState::UNDEFINED_OBJECT, format!("access method \"{name}\" does not exist"))),
     }
     if create.unique {
@@ -380,7 +398,7 @@ pub(crate) async fn refuse_duplicates(session: &mut SessionState, index: Oid) ->
 /// Reads the table piece by piece; each row is locked while its entry is written, so that no change slips between.
 async fn sync_entries(session: &mut SessionState, state: &CatalogState, table: &Arc<Table>, index: &Arc<Index>) -> Result<(), Report> {
     let target = Arc::new(TargetTable::new(state, table, &session.expression_settings())?);
-    let entry = SyncIndex::new(state, index, table)?;
+    let entry = SyncIndex::new(state, index, table, &session.expression_settings())?;
     let mut pieces = RowBatches::new(&target);
     loop {
         let rows = pieces.next(session).await?;
@@ -411,7 +429,7 @@ async fn write_entries(
         skipped.extend(matches!(row, LockedRow::Skipped).then(|| key.clone()));
         let Some(row) = row.found() else { continue };
         let stored = target.decode(&row.row)?;
-        if let Some(entry) = entry.entry(&stored, &key)? {
+        if let Some(entry) = answering(session, target, |_| entry.entry(&stored, &key)).await? {
             let precondition = entry.precondition();
             entries.push((entry.key, entry.value, precondition));
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use catalog::objects::{Index, IndexColumn, Table};
+use catalog::objects::{Index, Table};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -12,23 +12,10 @@ use sqlparser::ast::ObjectName;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::key_constraint;
 
-/// The names and expressions of an index, and whatever else tells it from others, apart from its table.
-fn definition(table: &Table, index: &Index) -> impl PartialEq + use<> {
-    let name = |attnum: &i16| table.column(*attnum).map(|column| column.name.clone());
-    let column = |column: &IndexColumn| {
-        let expression = column.expression.as_ref().map(|expression| expression.text.clone());
-        (name(&column.attnum), expression, column.descending, column.nulls_first)
-    };
-    let columns: Vec<_> = index.columns.iter().map(column).collect();
-    let include: Vec<_> = index.include.iter().map(name).collect();
-    let predicate = index.predicate.as_ref().map(|predicate| predicate.text.clone());
-    (columns, include, predicate, index.unique, index.method.clone())
-}
-
 /// The indexes of a table that are made as one of another table, the oldest first.
 fn alike(around: &DdlContext, table: &Table, of: &Table, index: &Index) -> Vec<Arc<Index>> {
-    let wanted = definition(of, index);
-    let mut alike: Vec<Arc<Index>> = around.state.indexes_of(table).filter(|own| definition(table, own) == wanted).cloned().collect();
+    let wanted = index.definition(of);
+    let mut alike: Vec<Arc<Index>> = around.state.indexes_of(table).filter(|own| own.definition(table) == wanted).cloned().collect();
     alike.sort_by_key(|index| index.oid);
     alike
 }
@@ -84,7 +71,7 @@ pub(crate) fn attach(around: &DdlContext, index: &ObjectName, partition: &Object
         return refused(format!("Index \"{partition}\" is not an index on any partition of table \"{}\".", whole.name));
     }
     let is_alike = match (around.index(index)?, around.index(partition)?) {
-        (Some(index), Some(partition)) => definition(&whole, &index) == definition(&part, &partition),
+        (Some(index), Some(partition)) => index.definition(&whole) == partition.definition(&part),
         // Keys that tables are sorted by.
         (None, None) => true,
         _ => whole.uniques.len() == part.uniques.len(),

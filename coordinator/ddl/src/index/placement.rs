@@ -33,12 +33,15 @@ pub(crate) async fn change(session: &mut SessionState, index: &Index, options: &
             Report::unsupported("changing an index of a table that has tables as its partitions").with_hint("Change their indexes.")
         );
     }
+    if old.calls_routines() {
+        return Err(Report::unsupported("changing the scope of an index that calls user-defined functions"));
+    }
     if !old.has_entries() {
         return Err(Report::unsupported(format!("changing the scope of a {} index", old.method.as_deref().unwrap_or_default())));
     }
     let given = parameters(options);
     let wanted = merged(shown::of_index(&around.state, &table, &old), &old, &given);
-    let is_of_key = table.uniques.iter().any(|unique| unique.enforced_by == Enforcement::Index(old.oid));
+    let is_of_key = table.keys().any(|unique| unique.enforced_by == Enforcement::Index(old.oid));
     let placement =
         index_placement(&table, IndexShape { columns: &old.columns, unique: old.unique || is_of_key, has_entries: true }, None, &wanted)?;
     let mut ids = Ids::take(session, 2 + index_partitions_max(&around.state, &table, None, &wanted)?).await?;
@@ -56,6 +59,7 @@ pub(crate) async fn change(session: &mut SessionState, index: &Index, options: &
         predicate: None,
         nulls_not_distinct: false,
         method: None,
+        is_ordered: false,
     };
     let (Index { scope, .. }, map) = TableBuilder::of(&around, &table, &mut ids).index(&table, draft)?;
     let (scope, map) = match (&old.scope, scope) {

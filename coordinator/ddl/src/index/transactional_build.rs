@@ -1,5 +1,6 @@
 //! Writes the entries of a new index inside the open transaction, for a table that it has created or locked against other writers.
 
+use executor::routine_calls::answering;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -72,8 +73,8 @@ pub(super) async fn write_again(session: &mut SessionState, state: &CatalogState
         let (mut removals, mut rows_again) = (WriteSet::default(), WriteSet::default());
         for (key, row) in rows {
             let stored = target.decode(&row)?;
-            target.add_delete(&mut removals, key.clone(), &stored, Precondition::None)?;
-            target.add_insert(&mut rows_again, key, &stored)?;
+            answering(session, &target, |_| target.add_delete(&mut removals, key.clone(), &stored, Precondition::None)).await?;
+            answering(session, &target, |_| target.add_insert(&mut rows_again, key.clone(), &stored)).await?;
         }
         for writes in [&mut removals, &mut rows_again] {
             // The rows stay what they were.
@@ -93,7 +94,7 @@ pub(super) async fn write_entries(
     index: &Arc<Index>,
 ) -> Result<(), Report> {
     let target = TargetTable::new(state, table, &session.expression_settings())?;
-    let maker = SyncIndex::new(state, index, table)?;
+    let maker = SyncIndex::new(state, index, table, &session.expression_settings())?;
     let wait = session.lock_wait();
     let mut pieces = RowBatches::new(&target);
     loop {
@@ -103,7 +104,8 @@ pub(super) async fn write_entries(
         }
         let mut writes = WriteSet::default();
         for (key, row) in rows {
-            if let Some(entry) = maker.entry(&target.decode(&row)?, &key)? {
+            let stored = target.decode(&row)?;
+            if let Some(entry) = answering(session, &target, |_| maker.entry(&stored, &key)).await? {
                 let precondition = entry.precondition();
                 writes.add(maker.destination(), entry.key, Some(entry.value), precondition);
             }

@@ -47,6 +47,8 @@ fn made(change: &Change) -> Option<(Option<ObjectClass>, Oid, Oid)> {
         Change::PutRoutine(routine) => (Some(ObjectClass::Routine), routine.oid, routine.schema),
         Change::CreateType(ty) => (Some(ObjectClass::Type), ty.oid, ty.schema),
         Change::CreateCollation(collation) => (None, collation.oid, collation.schema),
+        Change::PutExtension(extension) => (None, extension.oid, extension.schema),
+        Change::PutSearchObject(object) => (None, object.oid, object.schema),
         Change::PutOperator(operator) => (None, operator.oid, operator.schema),
         Change::CreateSchema(schema) if schema.owner.is_none() => (Some(ObjectClass::Schema), schema.oid, Oid(0)),
         _ => return None,
@@ -55,5 +57,13 @@ fn made(change: &Change) -> Option<(Option<ObjectClass>, Oid, Oid)> {
 
 /// Whether an object was there before.
 fn is_known(state: &CatalogState, oid: Oid) -> bool {
-    state.view(oid).is_some() || state.sequence(oid).is_some() || state.routine(oid).is_some() || state.operators().any(|o| o.oid == oid)
+    state.view(oid).is_some()
+        || state.sequence(oid).is_some()
+        || state.routine(oid).is_some()
+        || state
+            .operators()
+            .map(|operator| operator.oid)
+            .chain(state.extensions().map(|extension| extension.oid))
+            .chain(state.search_objects().map(|object| object.oid))
+            .any(|known| known == oid)
 }

@@ -215,7 +215,6 @@ impl Checks<'_> {
             CommentObject::Schema => self.schema(&split_name(name)?.1),
             CommentObject::Type | CommentObject::Domain => self.ty(name, false),
             CommentObject::Role | CommentObject::User => self.role_itself(&split_name(name)?.1),
-            CommentObject::Extension => Err(not_owned("extension", &split_name(name)?.1)),
             CommentObject::Column => {
                 let mut relation = name.clone();
                 relation.0.pop();
@@ -265,7 +264,7 @@ impl Checks<'_> {
                 StatisticsStatement::Create { table, .. } => self.changes(table),
                 _ => Ok(()),
             },
-            ObjectStatement::SetConstraints { .. } | ObjectStatement::Role(_) => Ok(()),
+            ObjectStatement::SetConstraints { .. } | ObjectStatement::Role(_) | ObjectStatement::Extension(_) => Ok(()),
         }
     }
 
@@ -428,4 +427,9 @@ pub(crate) fn of_object(session: &SessionState, statement: &ObjectStatement) -> 
 /// The same for one about functions.
 pub(crate) fn of_routine(session: &SessionState, statement: &RoutineStatement) -> Result<(), Report> {
     checks(session).map_or(Ok(()), |checks| checks.routine(statement))
+}
+
+/// 42501 unless the current role may create an object of that name.
+pub(crate) fn creates_in(session: &SessionState, name: &ObjectName) -> Result<(), Report> {
+    checks(session).map_or(Ok(()), |checks| checks.creates(name, false))
 }

@@ -1,5 +1,6 @@
 //! OWNER TO, REASSIGN OWNED, the privileges that DROP OWNED revokes, and what keeps a role from being dropped.
 
+use common::user_types::text_search::SearchObject;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -162,7 +163,13 @@ pub(crate) fn give_table(work: &mut Work<'_>, table: Oid, to: &RoleName) -> Resu
 }
 
 /// Gives an object, and what goes with it, to another role.
-fn give(work: &mut Work<'_>, objects: &[Oid], (kind, name): (&str, &str), schema: Option<Oid>, to: &RoleName) -> Result<(), Report> {
+pub(crate) fn give(
+    work: &mut Work<'_>,
+    objects: &[Oid],
+    (kind, name): (&str, &str),
+    schema: Option<Oid>,
+    to: &RoleName,
+) -> Result<(), Report> {
     let to = work.role(to)?;
     let Some(first) = objects.first() else { return Ok(()) };
     if work.state.owner(*first) == to.oid {
@@ -201,7 +208,13 @@ pub(crate) fn owned_objects(state: &CatalogState) -> BTreeMap<Oid, &'static str>
     all.extend(state.all_user_types().map(|ty| (ty.oid, "type")));
     all.extend(state.collations().map(|collation| (collation.oid, "collation")));
     all.extend(state.operators().map(|operator| (operator.oid, "operator")));
+    all.extend(state.extensions().map(|installed| (installed.oid, "extension")));
+    all.extend(state.search_objects().map(|object| (object.oid, search_kind(object))));
     all
+}
+
+fn search_kind(object: &SearchObject) -> &'static str {
+    if object.is_dictionary() { "text search dictionary" } else { "text search configuration" }
 }
 
 /// What an object is, as PostgreSQL describes it.
@@ -237,6 +250,12 @@ fn described(state: &CatalogState, oid: Oid) -> String {
     if let Some(operator) = state.operators().find(|operator| operator.oid == oid) {
         return format!("operator {}", operator.name);
     }
+    if let Some(installed) = state.extensions().find(|installed| installed.oid == oid) {
+        return format!("extension {}", installed.extension.name());
+    }
+    if let Some(object) = state.search_objects().find(|object| object.oid == oid) {
+        return named(search_kind(object), object.schema, &object.name);
+    }
     lookup::described(state, oid)
 }
 
@@ -247,8 +266,10 @@ fn database_of(all: &CatalogState, object: Oid) -> Option<Oid> {
     let code = || all.routine(object).map(|routine| routine.schema).or_else(|| all.user_type(object).map(|ty| ty.schema));
     let collation = || all.collations().find(|known| known.oid == object).map(|known| known.schema);
     let operator = || all.operators().find(|known| known.oid == object).map(|known| known.schema);
-    let schema = relation.or_else(code).or_else(collation).or_else(operator).unwrap_or(object);
-    all.schema(schema).map(|schema| schema.database)
+    let searched = || all.search_objects().find(|known| known.oid == object).map(|known| known.schema);
+    let schema = relation.or_else(code).or_else(collation).or_else(operator).or_else(searched).unwrap_or(object);
+    let extension = || all.extensions().find(|known| known.oid == object).map(|known| known.database);
+    all.schema(schema).map(|schema| schema.database).or_else(extension)
 }
 
 /// Whether an object is one of the database whose state this is, or a database itself.

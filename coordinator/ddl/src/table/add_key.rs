@@ -7,6 +7,7 @@ use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use executor::constraints::exclusion;
 use executor::session::SessionState;
 use schema::storage_parameters::{IndexShape, OF_INDEXES};
 use sqlparser::ast::AlterColumnOperation;
@@ -47,7 +48,14 @@ async fn add_primary_key(session: &mut SessionState, table: &Table, draft: Uniqu
         refuse_parameters(table, &draft)?;
         let oid = Ids::take(session, 1).await?.oid()?;
         let name = draft.name.unwrap_or_else(|| generated_name(&table.name, "", "pkey"));
-        let key = UniqueConstraint { oid, name, is_primary: true, columns: wanted.clone(), enforced_by: Enforcement::TableKey };
+        let key = UniqueConstraint {
+            oid,
+            name,
+            is_primary: true,
+            columns: wanted.clone(),
+            enforced_by: Enforcement::TableKey,
+            operators: Vec::new(),
+        };
         return replace_row_id(session, table.oid, &wanted, Some(key)).await;
     }
     // The table's key has partition columns besides, so an index enforces the constraint.
@@ -78,14 +86,19 @@ async fn add_indexed(session: &mut SessionState, table: Oid, unique: &UniqueDraf
         let mut new = NewTable { table: Table::clone(&found), indexes: Vec::new(), maps: Vec::new(), sequences: Vec::new() };
         builder.unique(&mut new, unique.clone(), IndexState::Building)?;
         let Some(index) = new.indexes.pop() else { return Err(Report::unsupported("this unique constraint on a table with rows")) };
-        let oid = index.oid;
+        let (oid, is_built) = (index.oid, index.state == IndexState::Ready);
         new.table.indexes.retain(|i| *i != oid);
         let epochs = with_next_epochs(&around.state, &found)?;
         let mut changes = vec![Change::AlterTable(new.table), Change::CreateIndex(index)];
         changes.extend(new.maps.into_iter().map(Change::PutPartitionMap));
         changes.push(Change::PutPartitionMap(epochs));
         if let Some(version) = propose(session, around.state.version(), &changes).await? {
-            build(session, version, oid, "CREATE INDEX").await?;
+            if !is_built {
+                build(session, version, oid, "CREATE INDEX").await?;
+            }
+            if unique.exclusion.is_some() {
+                return exclusion::validate(session, table, oid).await;
+            }
             return if unique.timing.is_some() { refuse_duplicates(session, oid).await } else { Ok(()) };
         }
     }

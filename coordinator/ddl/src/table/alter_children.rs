@@ -1,6 +1,7 @@
 //! What ALTER TABLE does where tables inherit: a change of a parent's columns and CHECK constraints goes down to its children, which may have got them
 //! from other parents too, or have declared them for themselves. What a table has from a parent is changed there alone.
 
+use schema::foreign_keys::same_key;
 use std::sync::Arc;
 
 use catalog::objects::{Check, Inheritance, Table};
@@ -29,7 +30,7 @@ pub(crate) async fn action(session: &mut SessionState, oid: Oid, action: &TableA
         return alter_table::action(session, oid, action).await;
     }
     if table.is_divided() || table.partition_bound.is_some() {
-        refuse_of_partitions(&table, action, only)?;
+        refuse_of_partitions(&table, action)?;
     }
     match action {
         TableAction::Plain(operation) => plain(session, &table, operation, only).await,
@@ -47,7 +48,13 @@ pub(crate) async fn action(session: &mut SessionState, oid: Oid, action: &TableA
             }
             of_all(session, &table, action).await
         }
-        TableAction::Triggers { which: TriggerChoice::All, .. } if table.is_divided() && !only => of_all(session, &table, action).await,
+        TableAction::Triggers { which, .. } if table.is_divided() && !only => {
+            let is_cloned = |name| table.triggers.iter().any(|trigger| trigger.is_row && trigger.name == folded(name));
+            match which {
+                TriggerChoice::Named(name) if !is_cloned(name) => alter_table::action(session, oid, action).await,
+                _ => of_all(session, &table, action).await,
+            }
+        }
         _ => alter_table::action(session, oid, action).await,
     }
 }
@@ -120,11 +127,11 @@ async fn plain(session: &mut SessionState, table: &Arc<Table>, operation: &Alter
 }
 
 /// What a partitioned table and its partitions must keep.
-fn refuse_of_partitions(table: &Table, action: &TableAction, only: bool) -> Result<(), Report> {
+fn refuse_of_partitions(table: &Table, action: &TableAction) -> Result<(), Report> {
     let in_key = |name: &str| {
         let attnum = table.column_named(name).map(|column| column.attnum);
         let key = table.partition_key.as_ref().filter(|key| key.is_divided);
-        attnum.is_some_and(|attnum| key.is_some_and(|key| key.columns.contains(&attnum)))
+        attnum.is_some_and(|attnum| key.is_some_and(|key| schema::partition_routing::read_columns(key).contains(&attnum)))
     };
     let keep = |verb: &str, name: &str| {
         Err(invalid(format!("cannot {verb} column \"{name}\" because it is part of the partition key of relation \"{}\"", table.name)))
@@ -142,12 +149,6 @@ fn refuse_of_partitions(table: &Table, action: &TableAction, only: bool) -> Resu
             Some(name) => keep("drop", &name),
             None => Ok(()),
         },
-        AlterTableOperation::DropConstraint { name, .. } if table.uniques.iter().any(|unique| unique.name == folded(name)) => {
-            Err(Report::unsupported("DROP CONSTRAINT of a key of a partitioned table or a partition"))
-        }
-        AlterTableOperation::DropConstraint { name, .. } if table.foreign_keys.iter().any(|key| key.name == folded(name)) && !only => {
-            Err(Report::unsupported("DROP CONSTRAINT of a foreign key of a partitioned table or a partition"))
-        }
         _ => Ok(()),
     }
 }
@@ -381,7 +382,7 @@ async fn drop_constraint(
     only: bool,
 ) -> Result<(), Report> {
     let Some(check) = table.checks.iter().find(|check| check.name == name) else {
-        return alter_table::plain(session, table.oid, operation).await;
+        return drop_key(session, table, name, operation).await;
     };
     if check.inheritance.is_inherited() {
         return Err(invalid(format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name)));
@@ -398,6 +399,24 @@ async fn drop_constraint(
             change_check(session, child.oid, name, |inheritance| one_parent_less(inheritance, only)).await?;
             waiting.extend(goes.then_some((child.oid, false)));
         }
+    }
+    Ok(())
+}
+
+/// A key or a foreign key of a partitioned table goes with those of its partitions, which cannot go alone.
+async fn drop_key(session: &mut SessionState, table: &Table, name: &str, operation: &AlterTableOperation) -> Result<(), Report> {
+    let state = session.state();
+    let whole = table.parents.first().filter(|_| table.partition_bound.is_some()).and_then(|whole| state.table(*whole));
+    if whole.is_some_and(|whole| same_key(table, name, &whole).is_some()) {
+        return Err(invalid(format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name)));
+    }
+    alter_table::plain(session, table.oid, operation).await?;
+    for partition in state.descendants(table.oid).iter().filter(|_| table.is_divided()) {
+        let Some(own) = same_key(table, name, partition) else { continue };
+        let name = sqlparser::ast::Ident::with_quote('"', own);
+        locked(session, partition.oid).await?;
+        alter_table::plain(session, partition.oid, &AlterTableOperation::DropConstraint { if_exists: false, name, drop_behavior: None })
+            .await?;
     }
     Ok(())
 }

@@ -24,7 +24,7 @@ use crate::definition::table_builder::{key_schema, row_id};
 use crate::dependency::column_dependents::{names_of, triggers_on_column, without_column};
 use crate::dependency::key_dependents::{drop_foreign_keys, referencing_keys};
 use crate::dependency::relation_dependents::{drop_view_change, policies_reading, views_reading};
-use crate::expression::defaults::default_text;
+use crate::expression::defaults::column_default;
 use crate::expression::stored_expression::{self, renamed_in};
 use crate::expression::stored_query::needs_column;
 use crate::lookup::collation_names::column_collation;
@@ -57,8 +57,7 @@ pub(super) async fn alter(session: &mut SessionState, table: Oid, name: &str, op
             redefine(session, table, |table, around| {
                 let at = column_index(table, name)?;
                 refuse_generated(table, at).map_err(|e| Report { hint: None, ..e })?;
-                let (name, ty) = (table.columns[at].name.clone(), table.columns[at].ty);
-                table.columns[at].default = Some(default_text(value, &name, ty, around)?);
+                table.columns[at].default = column_default(value, &table.columns[at], around)?;
                 Ok(Vec::new())
             })
             .await
@@ -380,6 +379,9 @@ pub(super) fn rename(table: &mut Table, old: &str, new: &str) -> Result<(), Repo
     }
     for check in &mut table.checks {
         check.expression = renamed_in(&check.expression, old, new)?;
+    }
+    for expression in table.partition_key.iter_mut().flat_map(|key| &mut key.expressions) {
+        expression.text = renamed_in(&expression.text, old, new)?;
     }
     for condition in table.triggers.iter_mut().filter_map(|trigger| trigger.condition.as_mut()) {
         *condition = renamed_in(condition, old, new)?;

@@ -43,13 +43,10 @@ pub(super) async fn add(session: &mut SessionState, oid: Oid, draft: &ForeignDra
         // What has been locked stays locked.
         if locked != Some(parent.storage) {
             locked = Some(parent.storage);
-            lock_table(session, &around.state, &parent, LockMode::ShareRowExclusive).await?;
+            lock_referenced(session, &around, &parent).await?;
         }
         let mut changes = vec![Change::PutPartitionMap(with_next_epochs(&around.state, &table)?)];
-        if parent.oid != table.oid {
-            changes.push(Change::PutPartitionMap(with_next_epochs(&around.state, &parent)?));
-            changes.push(Change::AlterTable(Table::clone(&parent)));
-        }
+        changes.extend(referenced_changes(&around, &parent, oid)?);
         let mut table = new.table;
         table.foreign_keys.push(key.clone());
         changes.push(Change::AlterTable(table));
@@ -58,6 +55,41 @@ pub(super) async fn add(session: &mut SessionState, oid: Oid, draft: &ForeignDra
         }
     }
     Err(too_many_attempts())
+}
+
+/// Adds the copy of a partitioned table's foreign key to a table that becomes a partition.
+pub(super) async fn add_copy(session: &mut SessionState, table: Oid, key: ForeignKey) -> Result<(), Report> {
+    let around = DdlContext::of(session);
+    let parent = around.state.table(key.referenced).ok_or_else(gone)?;
+    lock_referenced(session, &around, &parent).await?;
+    redefine(session, table, |table, around| {
+        table.foreign_keys.push(key.clone());
+        referenced_changes(around, &around.state.table(key.referenced).ok_or_else(gone)?, table.oid)
+    })
+    .await?;
+    validate_rows(session, table, &key).await
+}
+
+/// A referenced table and its partitions.
+fn members(around: &DdlContext, parent: &Arc<Table>) -> Vec<Arc<Table>> {
+    let partitions = if parent.is_divided() { around.state.descendants(parent.oid) } else { Vec::new() };
+    std::iter::once(Arc::clone(parent)).chain(partitions).collect()
+}
+
+async fn lock_referenced(session: &mut SessionState, around: &DdlContext, parent: &Arc<Table>) -> Result<(), Report> {
+    for member in members(around, parent) {
+        lock_table(session, &around.state, &member, LockMode::ShareRowExclusive).await?;
+    }
+    Ok(())
+}
+
+/// What refuses the writers of a referenced table that have planned without the key.
+fn referenced_changes(around: &DdlContext, parent: &Arc<Table>, child: Oid) -> Result<Vec<Change>, Report> {
+    let mut changes = Vec::new();
+    for member in members(around, parent).iter().filter(|member| member.oid != child) {
+        changes.extend([Change::PutPartitionMap(with_next_epochs(&around.state, member)?), Change::AlterTable(Table::clone(member))]);
+    }
+    Ok(changes)
 }
 
 async fn set_validated(session: &SessionState, table: Oid, key: Oid) -> Result<(), Report> {
@@ -119,7 +151,7 @@ pub(super) async fn alter(
 }
 
 /// The violation of a row that is there, if there is one.
-async fn validate_rows(session: &mut SessionState, table: Oid, key: &ForeignKey) -> Result<(), Report> {
+pub(super) async fn validate_rows(session: &mut SessionState, table: Oid, key: &ForeignKey) -> Result<(), Report> {
     let state = session.state();
     let child = state.table(table).ok_or_else(gone)?;
     let parent = state.table(key.referenced).ok_or_else(gone)?;
@@ -129,7 +161,7 @@ async fn validate_rows(session: &mut SessionState, table: Oid, key: &ForeignKey)
 /// A table in FROM; one column may have another value there.
 pub(super) fn source_of(session: &SessionState, table: &Table, changed: Option<(&str, &str)>) -> String {
     let schema = session.state().schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
-    let qualified = format!("ONLY {}.{}", quote_ident(&schema), quote_ident(&table.name));
+    let qualified = format!("{}{}.{}", if table.is_divided() { "" } else { "ONLY " }, quote_ident(&schema), quote_ident(&table.name));
     let Some((column, value)) = changed else { return qualified };
     let columns = table.visible_columns().map(|c| {
         let name = quote_ident(&c.name);

@@ -1,5 +1,6 @@
 //! CREATE TABLE and CREATE TABLE AS.
 
+use crate::definition::partition_triggers;
 use std::sync::Arc;
 
 use binder::bound::BoundStatement;
@@ -14,7 +15,7 @@ use executor::result::StatementResult;
 use executor::session::{SessionState, temporary_tables};
 use sqlparser::ast::{CreateTable, ObjectName, Query, Statement};
 use syntax::rewrite::create_table::{LIKE_COLUMN, TYPE_COLUMN, like_of};
-use syntax::statement::partition_clause::{Method, PartitionClause};
+use syntax::statement::partition_clause::PartitionClause;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
@@ -77,7 +78,7 @@ async fn define(
         None => table_parameters(&create.table_options)?,
     };
     let declared = storage_parameters::clause(clause, &options)?;
-    let clause = declared.as_ref().filter(|clause| clause.method != Method::List);
+    let clause = declared.as_ref().filter(|clause| !clause.is_declarative());
     for _ in 0..ATTEMPTS_MAX {
         let whole = match &create.partition_of {
             Some(name) => Some(partitions::prepare(session, existing(session, name)?).await?),
@@ -118,7 +119,7 @@ async fn define(
         let partitions = maps.iter().find(|map| map.relation == table.storage).map_or(1, |map| map.partitions.len());
         switches::settle(&around.state, &mut table, partitions)?;
         (table.on_commit, table.of_type) = (on_commit, of_type);
-        table.partition_key = partition_key(declared.as_ref(), &options, &table)?;
+        table.partition_key = partition_key(declared.as_ref(), &options, &table, &around.settings)?;
         let of_parent = ancestry.settle(&around, &mut table, &mut ids)?;
         table.materialized = match &materialized {
             Some((query, _)) => Some(Materialized { query: stored_query(session, &around, query)?, is_populated: false }),
@@ -182,7 +183,7 @@ impl Ancestry {
     }
 
     fn ids_needed(&self) -> usize {
-        self.whole().map_or(0, |whole| whole.foreign_keys.len())
+        self.whole().map_or(0, |whole| whole.foreign_keys.len() + whole.triggers.len())
     }
 
     /// Says it in the table; gives the changes of the partitioned one.
@@ -192,6 +193,7 @@ impl Ancestry {
         let Some(whole) = self.whole() else { return Ok(Vec::new()) };
         let keys = partitions::foreign_keys(whole, table, ids)?;
         table.foreign_keys.extend(keys);
+        partition_triggers::follow(Some(whole), table, ids)?;
         partitions::divided(around, whole)
     }
 }

@@ -3,10 +3,15 @@
 //! A partition is a table that inherits from the partitioned one, with a bound, and with keys and indexes of its own after the model of those there. PARTITION BY
 //! HASH and RANGE without more make a table that holds its rows itself, cut as Partita cuts tables, until it gets its first partition.
 
+use crate::definition::partition_triggers;
+use crate::index::create_index;
+use crate::lookup::new_names::{constraint_names, generated_name};
+use crate::table::alter_foreign_key;
+use schema::foreign_keys::same_key;
 use std::sync::Arc;
 
-use catalog::objects::declarative_partitions::{PartitionBound, PartitionKey, PartitionStrategy, RangeEnd};
-use catalog::objects::{ForeignKey, Table, UniqueConstraint};
+use catalog::objects::declarative_partitions::{KeyPart, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd};
+use catalog::objects::{ForeignKey, Table};
 use catalog::state::changes::Change;
 use common::collations::Collation;
 use common::datum::Datum;
@@ -17,7 +22,7 @@ use common::types::SqlType;
 use executor::inner_queries::{has_row, rows_of};
 use executor::session::SessionState;
 use query::row_expression::RowExpression;
-use schema::partition_routing::{Membership, ends};
+use schema::partition_routing::{Membership, ends, part_sql};
 use sqlparser::ast::{Expr, ForValues, ObjectName, PartitionBoundValue};
 use types::format_settings::FormatSettings;
 use types::text::quoting::{quote_ident, quote_literal};
@@ -43,16 +48,10 @@ pub(super) async fn prepare(session: &mut SessionState, table: Oid) -> Result<Ar
     if key.is_divided {
         return Ok(table);
     }
-    refuse_keys(&table, key)?;
+    refuse_keys(&table, &PartitionKey { is_divided: true, ..key.clone() })?;
     let around = DdlContext::of(session);
     for index in around.state.indexes_of(&table).filter(|index| index.unique) {
         refuse_unique_index(&table, &index.columns)?;
-    }
-    if table.triggers.iter().any(|trigger| trigger.is_row && !trigger.is_of_key()) {
-        return Err(Report::unsupported("a partition of a table with triggers FOR EACH ROW"));
-    }
-    if around.state.referencing(table.oid).next().is_some() {
-        return Err(Report::unsupported("a partition of a table that foreign keys reference"));
     }
     if around.state.children(table.oid).next().is_some() {
         return Err(Report::unsupported("a partition of a table that others inherit from"));
@@ -191,7 +190,7 @@ fn qualified(around: &DdlContext, table: &Table) -> String {
 
 fn read(around: &DdlContext, parent: &Table, tree: &ForValues) -> Result<PartitionBound, Report> {
     let key = parent.partition_key.as_ref().ok_or_else(|| Report::internal("the table is not partitioned"))?;
-    let columns: Vec<_> = key.columns.iter().filter_map(|attnum| parent.column(*attnum)).collect();
+    let columns = key.parts(parent);
     // Bounds are compared by code points.
     let has_other_order = |collation: Collation| match key.strategy {
         PartitionStrategy::Range => collation.definition().locale.is_some(),
@@ -205,7 +204,7 @@ fn read(around: &DdlContext, parent: &Table, tree: &ForValues) -> Result<Partiti
             .map_err(|e| Report { message: e.report().message.replace("this expression", "partition bound"), ..e.report() })?;
         RowExpression::compile(&bound.expr, &[], &[], ty, &around.settings)?.evaluate(&[], &[])
     };
-    let end = |(value, column): (&PartitionBoundValue, &&catalog::objects::Column)| match value {
+    let end = |(value, column): (&PartitionBoundValue, &KeyPart<'_>)| match value {
         PartitionBoundValue::MinValue => Ok(RangeEnd::Min),
         PartitionBoundValue::MaxValue => Ok(RangeEnd::Max),
         PartitionBoundValue::Expr(expr) => match constant(expr, column.ty)? {
@@ -247,13 +246,12 @@ fn read(around: &DdlContext, parent: &Table, tree: &ForValues) -> Result<Partiti
 
 /// SQL that is true for the rows within a bound and for no others; `None` where none can say it.
 fn condition(parent: &Table, bound: &PartitionBound) -> Option<String> {
-    let key = parent.partition_key.as_ref()?;
-    let columns: Vec<_> = key.columns.iter().filter_map(|attnum| parent.column(*attnum)).collect();
+    let columns = parent.partition_key.as_ref()?.parts(parent);
     // It is read as a value of what it is compared with.
     let literal = |value: &Datum, ty: SqlType| quote_literal(&types::value::text_output::to_text(value, ty, &FormatSettings::default()));
     match bound {
         PartitionBound::List(values) => {
-            let name = quote_ident(&columns.first()?.name);
+            let name = part_sql(columns.first()?);
             let one = |value: &Datum| match value {
                 Datum::Null => format!("{name} IS NULL"),
                 value => format!("{name} IS NOT DISTINCT FROM {}", literal(value, columns[0].ty)),
@@ -273,11 +271,11 @@ fn condition(parent: &Table, bound: &PartitionBound) -> Option<String> {
                 if values.is_empty() {
                     return "true".to_owned();
                 }
-                let names: Vec<String> = columns.iter().take(values.len()).map(|column| quote_ident(&column.name)).collect();
+                let names: Vec<String> = columns.iter().take(values.len()).map(part_sql).collect();
                 let values: Vec<String> = values.iter().zip(&columns).map(|(value, column)| literal(value, column.ty)).collect();
                 format!("({}) {operator} ({})", names.join(", "), values.join(", "))
             };
-            let whole = columns.iter().map(|column| format!("{} IS NOT NULL", quote_ident(&column.name)));
+            let whole = columns.iter().map(|column| format!("{} IS NOT NULL", part_sql(column)));
             let sides = [side(from, (">=", ">=", ">")), side(to, ("<", "<", "<="))];
             Some(format!("({})", whole.chain(sides).collect::<Vec<_>>().join(" AND ")))
         }
@@ -302,10 +300,9 @@ pub(super) async fn attach(
         let message = format!("partition constraint of relation \"{}\" is violated by some row", table.name);
         return Err(Report::new(SqlState::CHECK_VIOLATION, message));
     }
-    for unique in missing_uniques(&parent, &table) {
-        let columns = unique.columns.iter().filter_map(|attnum| parent.column(*attnum)).map(|column| column.name.clone()).collect();
-        let draft = UniqueDraft { is_primary: unique.is_primary, columns, ..UniqueDraft::default() };
-        add_unique(session, table.oid, draft).await?;
+    for member in std::iter::once(Arc::clone(&table)).chain(around.state.descendants(table.oid)) {
+        locked(session, member.oid).await?;
+        add_missing(session, &parent, &member).await?;
     }
     redefine(session, table.oid, |table, around| {
         inherits::inherit(table, &parent)?;
@@ -316,7 +313,26 @@ pub(super) async fn attach(
         table.partition_bound = Some(bound.clone());
         divided(around, &parent)
     })
-    .await
+    .await?;
+    partition_triggers::spread(session, table.oid).await
+}
+
+/// Gives a table the keys, indexes and foreign keys of a partitioned table that it lacks.
+async fn add_missing(session: &mut SessionState, parent: &Table, table: &Table) -> Result<(), Report> {
+    for unique in parent.keys().filter(|unique| same_key(parent, &unique.name, table).is_none()) {
+        let columns = unique.columns.iter().filter_map(|attnum| parent.column(*attnum)).map(|column| column.name.clone()).collect();
+        let draft = UniqueDraft { is_primary: unique.is_primary, columns, timing: parent.timing_of(unique), ..UniqueDraft::default() };
+        add_unique(session, table.oid, draft).await?;
+    }
+    create_index::add_missing(session, parent, table.oid).await?;
+    let mut ids = Ids::take(session, 1 + parent.foreign_keys.len()).await?;
+    for mut key in foreign_keys(parent, table, &mut ids)?.into_iter().filter(|key| same_key(parent, &key.name, table).is_none()) {
+        if constraint_names(table).any(|taken| *taken == key.name) {
+            key.name = generated_name(&table.name, &key.name, "fkey");
+        }
+        alter_foreign_key::add_copy(session, table.oid, key).await?;
+    }
+    Ok(())
 }
 
 /// Whether a table has a row that does not belong into a partition with that bound, or into one that the partitioned table is in.
@@ -361,17 +377,6 @@ async fn has_row_outside(session: &mut SessionState, parent: &Arc<Table>, table:
     Ok(false)
 }
 
-/// The unique constraints of the partitioned table that a partition lacks.
-fn missing_uniques<'a>(parent: &'a Table, table: &Table) -> Vec<&'a UniqueConstraint> {
-    let names = |table: &Table, unique: &UniqueConstraint| -> Vec<String> {
-        unique.columns.iter().filter_map(|attnum| table.column(*attnum)).map(|column| column.name.clone()).collect()
-    };
-    let has = |wanted: &&UniqueConstraint| {
-        table.uniques.iter().any(|own| own.is_primary == wanted.is_primary && names(table, own) == names(parent, wanted))
-    };
-    parent.uniques.iter().filter(|unique| !has(unique)).collect()
-}
-
 fn refuse_unfit(around: &DdlContext, parent: &Table, table: &Table) -> Result<(), Report> {
     let wrong = |message: String| Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message));
     if table.partition_bound.is_some() {
@@ -393,11 +398,6 @@ fn refuse_unfit(around: &DdlContext, parent: &Table, table: &Table) -> Result<()
         let message = format!("table \"{}\" contains column \"{}\" not found in parent \"{}\"", table.name, column.name, parent.name);
         return Err(Report::new(SqlState::DATATYPE_MISMATCH, message)
             .with_detail("The new partition may contain only the columns present in parent."));
-    }
-    let of_constraint = |oid: &Oid| parent.uniques.iter().any(|unique| unique.enforced_by == catalog::objects::Enforcement::Index(*oid));
-    let is_unique = |oid: &&Oid| !of_constraint(oid) && around.state.index(**oid).is_some_and(|index| index.unique);
-    if !parent.foreign_keys.is_empty() || parent.indexes.iter().any(|oid| is_unique(&oid)) {
-        return Err(Report::unsupported("ATTACH PARTITION to a table with foreign keys or unique indexes that are no constraints"));
     }
     Ok(())
 }
@@ -426,5 +426,14 @@ pub(super) async fn detach(session: &mut SessionState, parent: Oid, partition: &
         // A snapshot from before has the partition's rows in the table ([`query::access::table_tree`]).
         Ok(vec![Change::PutPartitionMap(with_next_epochs(&around.state, &parent)?)])
     })
-    .await
+    .await?;
+    for (whole, child) in around.state.referencing_rows_of(&parent) {
+        for key in child.foreign_keys.iter().filter(|key| key.referenced == whole && key.is_validated) {
+            let is_violation = |report: &Report| report.sqlstate == SqlState::FOREIGN_KEY_VIOLATION;
+            let message = format!("removing partition \"{}\" violates foreign key constraint \"{}\"", table.name, key.name);
+            let checked = alter_foreign_key::validate_rows(session, child.oid, key).await;
+            checked.map_err(|report| if is_violation(&report) { Report { message, ..report } } else { report })?;
+        }
+    }
+    partition_triggers::spread(session, table.oid).await
 }

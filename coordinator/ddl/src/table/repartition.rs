@@ -116,7 +116,7 @@ async fn repartition(session: &mut SessionState, old: &Table, clause: Option<&Pa
     let mut given = parameters(options);
     given.retain(|(name, _)| !SWITCHES.contains(&name.as_str()) && (clause.is_some() || can_be_set(name)));
     let around = DdlContext::of(session);
-    let hashed = PartitionClause { method: Method::Hash, columns: vec![String::new()], splits: Vec::new() };
+    let hashed = PartitionClause { method: Method::Hash, columns: vec![String::new()], splits: Vec::new(), expressions: Vec::new() };
     let wish = partition_options(&given, clause.or(Some(&hashed).filter(|_| value(&given, COLOCATE_WITH).is_none())), &around)?;
     let (partitioning, template) = layout(session, &around, old, (clause, &wish)).await?;
     let mut table = Table { partitioning, partition_key: None, ..old.clone() };
@@ -224,7 +224,7 @@ async fn global_indexes(
     new: &mut Table,
     partitions: usize,
 ) -> Result<Vec<Change>, Report> {
-    let is_of_key = |oid: Oid| old.uniques.iter().any(|unique| unique.enforced_by == Enforcement::Index(oid));
+    let is_of_key = |oid: Oid| old.keys().any(|unique| unique.enforced_by == Enforcement::Index(oid));
     let must_be_global = |index: &&Arc<Index>| {
         let shape = IndexShape { columns: &index.columns, unique: index.unique || is_of_key(index.oid), has_entries: index.has_entries() };
         index.scope == IndexScope::Local && !shape.can_be_local(new)
@@ -246,6 +246,7 @@ async fn global_indexes(
         predicate: None,
         nulls_not_distinct: false,
         method: None,
+        is_ordered: false,
     };
     let mut changes = Vec::new();
     for index in rescoped {

@@ -92,7 +92,7 @@ fn truncated_tables(around: &DdlContext, truncate: &Truncate) -> Result<(Vec<Arc
     let mut at = 0;
     while at < tables.len() {
         let table = Arc::clone(&tables[at]);
-        for child in around.state.referencing(table.oid) {
+        for (_, child) in around.state.referencing_rows_of(&table) {
             if tables.iter().any(|known| known.oid == child.oid) {
                 continue;
             }

@@ -45,7 +45,7 @@ pub(super) async fn add(session: &mut SessionState, table: Oid, given: &Constrai
         }
         let columns = index.columns.iter().map(|column| column.attnum).collect();
         let enforced_by = Enforcement::Index(index.oid);
-        table.uniques.push(UniqueConstraint { oid, name: name.clone(), is_primary, columns, enforced_by });
+        table.uniques.push(UniqueConstraint { oid, name: name.clone(), is_primary, columns, enforced_by, operators: Vec::new() });
         Ok(vec![Change::AlterIndex(Index { name: name.clone(), ..Index::clone(&index) })])
     })
     .await

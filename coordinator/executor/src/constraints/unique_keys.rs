@@ -1,6 +1,7 @@
 //! The unique keys of a table as places that its rows take: the row's own key, and entries of unique indexes. Whoever locks a place learns which row has it,
 //! and that nobody takes or leaves it before the commit.
 
+use crate::constraints::exclusion;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -69,30 +70,44 @@ impl<'a> UniqueKey<'a> {
         (key, stored): (&Bytes, &[Datum]),
         wait: LockWait,
     ) -> Result<Option<Bytes>, Report> {
-        let (target, mode) = (self.target, LockMode::ForUpdate);
-        let found = match &self.by {
-            By::TableKey => {
-                let found = lock_rows(transaction, target, vec![key.clone()], mode, wait).await?;
-                return Ok(found.into_iter().flatten().next().map(|_| key.clone()));
-            }
-            By::Global(index) => {
-                let Some(entry) = index.entry(stored, key)?.filter(|entry| entry.is_unique) else { return Ok(None) };
-                lock_keys(transaction, target.version, index.destination(), vec![entry.key], mode, wait).await?.into_iter().flatten().next()
-            }
+        let Some(place) = self.place(key, stored)? else { return Ok(None) };
+        self.lock_place(transaction, place, wait).await
+    }
+
+    /// The place of a stored row; `None` for one that may be there many times.
+    pub fn place(&self, key: &Bytes, stored: &[Datum]) -> Result<Option<Place>, Report> {
+        let entry = match &self.by {
+            By::TableKey => Some(key.clone()),
+            By::Global(index) => index.entry(stored, key)?.filter(|entry| entry.is_unique).map(|entry| entry.key),
             By::Local(index, indexed) => {
                 let values = if indexed.covers(stored)? { indexed.of(stored)? } else { return Ok(None) };
-                if !indexed.are_unique(&values) {
-                    return Ok(None);
-                }
-                let at = target.destination().route(key);
-                let mut entry = at.1.id.0.to_be_bytes().to_vec();
+                let mut entry = self.target.destination().route(key).1.id.0.to_be_bytes().to_vec();
                 index.key.encode(&values, &mut entry).map_err(|e| e.report())?;
-                let found = lock_at(transaction, target.version, index.storage, at, vec![entry.into()], (mode, wait)).await?;
-                found.into_iter().next().and_then(|row| row.found())
+                indexed.are_unique(&values).then(|| entry.into())
+            }
+        };
+        Ok(entry.map(|entry| Place { row: key.clone(), entry }))
+    }
+
+    /// Locks a place; answers the key of the row that has it already.
+    pub async fn lock_place(&self, transaction: &mut Transaction, place: Place, wait: LockWait) -> Result<Option<Bytes>, Report> {
+        let (target, mode, keys) = (self.target, LockMode::ForUpdate, vec![place.entry]);
+        let found = match &self.by {
+            By::TableKey => return Ok(lock_rows(transaction, target, keys, mode, wait).await?.pop().flatten().map(|_| place.row)),
+            By::Global(index) => lock_keys(transaction, target.version, index.destination(), keys, mode, wait).await?.pop().flatten(),
+            By::Local(index, _) => {
+                let at = target.destination().route(&place.row);
+                lock_at(transaction, target.version, index.storage, at, keys, (mode, wait)).await?.pop().and_then(|row| row.found())
             }
         };
         found.map(|entry| table_key(&entry.row)).transpose()
     }
+}
+
+/// The key of a row, and the key that it takes in a table or an index.
+pub struct Place {
+    row: Bytes,
+    entry: Bytes,
 }
 
 /// When more keys are checked at once, the whole table is looked at.
@@ -108,6 +123,9 @@ pub async fn check(session: &mut SessionState, table: Oid, constraint: Oid, rows
     let Enforcement::Index(index) = unique.enforced_by else { return Ok(()) };
     let state = session.state();
     let index = state.index(index).ok_or_else(|| Report::internal("the index of a deferrable key has gone"))?;
+    if unique.is_exclusion() {
+        return Box::pin(exclusion::check(session, &target, unique, rows)).await;
+    }
     let key_of = |row: &Vec<Datum>| -> Vec<Datum> { unique.columns.iter().map(|attnum| row[place(*attnum)].clone()).collect() };
     let mut written = Vec::new();
     for row in rows {

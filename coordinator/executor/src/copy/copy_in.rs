@@ -163,7 +163,10 @@ pub fn begin(session: &mut SessionState, outer: &Prepared, tree: &Statement) -> 
 
 /// Whether more than writing is to be done for rows of a table.
 fn has_more(member: &Member) -> bool {
-    member.target.foreign_keys.is_some() || member.target.is_watched || !member.target.table.triggers.is_empty()
+    member.target.foreign_keys.is_some()
+        || member.target.is_watched
+        || member.target.calls_routines
+        || !member.target.table.triggers.is_empty()
 }
 
 /// The condition of WHERE over visible rows.

@@ -89,6 +89,9 @@ fn query(lines: &[String]) -> Entries {
     if !others.is_empty() {
         first.push(("Plans", Value::List(others)));
     }
+    if let Some((_, Value::Number(time))) = behind.iter().find(|(name, _)| *name == "Execution Time") {
+        first.insert(1.min(first.len()), ("Actual Total Time", Value::Number(time.clone())));
+    }
     let mut out: Entries = vec![("Plan", Value::Group(first))];
     out.extend(before);
     out.extend(behind);
@@ -99,13 +102,27 @@ fn query(lines: &[String]) -> Entries {
 fn plans(nodes: &mut Peekable<IntoIter<(usize, Entries)>>, depth: usize) -> Vec<Entries> {
     let mut out = Vec::new();
     while let Some((at, mut node)) = nodes.next_if(|(at, _)| *at >= depth) {
-        let below = plans(nodes, at + 1);
-        if !below.is_empty() {
+        let mut below = plans(nodes, at + 1);
+        if let [scan] = below.as_mut_slice()
+            && let Some(key) = key_in_scan(&node, scan)
+        {
+            let own: Entries = node.into_iter().skip(1).map(|(name, value)| (if name == "Details" { key } else { name }, value)).collect();
+            scan.retain(|(name, _)| own.iter().all(|(other, _)| other != name));
+            scan.extend(own);
+            node = std::mem::take(scan);
+        } else if !below.is_empty() {
             node.push(("Plans", Value::List(below)));
         }
         out.push(node);
     }
     out
+}
+
+/// The key under which a projection or a filter becomes part of the sequential scan below it, as in PostgreSQL.
+fn key_in_scan(node: &Entries, below: &Entries) -> Option<&'static str> {
+    let is = |node: &Entries, kind: &str| matches!(node.first(), Some((_, Value::Text(own))) if own == kind);
+    let (_, key) = [("Project", "Output"), ("Filter", "Filter")].into_iter().find(|(kind, _)| is(node, kind))?;
+    (is(below, "Seq Scan") && below.iter().all(|(name, _)| *name != key)).then_some(key)
 }
 
 /// A line that tells more of the operator above it.
@@ -148,7 +165,8 @@ fn operator(text: &str) -> Entries {
     let estimated = text.strip_suffix(')').and_then(|text| text.rsplit_once(" (rows=")).filter(|(_, rows)| rows.parse::<u128>().is_ok());
     let text = estimated.map_or(text, |(text, _)| text);
     let (name, details) = text.split_once(": ").unwrap_or((text, ""));
-    let mut out: Entries = vec![("Node Type", Value::Text(name.to_owned()))];
+    let mut out = if text.starts_with("Seq Scan on ") { row_operator(text) } else { vec![("Node Type", Value::Text(name.to_owned()))] };
+    out.extend(["Insert", "Update", "Delete", "Merge"].contains(&name).then(|| ("Operation", Value::Text(name.to_owned()))));
     out.extend(estimated.map(|(_, rows)| ("Plan Rows", Value::Number(rows.to_owned()))));
     if !details.is_empty() {
         out.push(("Details", Value::Text(details.to_owned())));

@@ -9,6 +9,7 @@
 //!
 //! Outside of a block the statement runs in a transaction of its own, which holds the locks until it ends.
 
+use crate::locks::called_locking::CalledLocking;
 use std::sync::Arc;
 
 use arrow::array::{Array, AsArray, BooleanArray, RecordBatch};
@@ -119,16 +120,38 @@ async fn run(session: &mut SessionState, prepared: &Arc<Prepared>, parameters: &
     let mut results: Vec<Arc<MemTable>> = Vec::with_capacity(prepared.bound.locking.len());
     let memory = Reservation::new(PURPOSE);
     for locking in &prepared.bound.locking {
-        let plan = filled(locking.plan.clone(), &results)?;
-        let query = Box::pin(Locking::new(session, prepared, locking, parameters, &results)).await?;
-        let batches = Box::pin(query.run(session, prepared, &plan, parameters)).await?;
+        let (plan, batches) = match locking.called_with {
+            Some(_) => (locking.plan.clone(), Vec::new()),
+            None => locked_rows(session, prepared, locking, parameters, &results).await?,
+        };
         memory.grow(batches.iter().map(total_bytes).sum())?;
         results.push(Arc::new(result_table(&plan, locking.types.len(), batches)?));
     }
     let mut statement = prepared.bound.statement.clone();
     fill(&mut statement, &results)?;
     let filled = Arc::new(prepared.with_statement(statement));
-    Box::pin(execute::execute_bound(session, &filled, parameters)).await
+    let called = prepared.bound.locking.iter().any(|locking| locking.called_with.is_some()).then(|| {
+        let (prepared, parameters) = (Arc::clone(prepared), parameters.to_vec());
+        Box::new(CalledLocking { prepared, parameters, before: results, parts: Default::default(), known: Default::default() })
+    });
+    let outer = std::mem::replace(&mut session.statement.locking, called);
+    let result = Box::pin(execute::execute_bound(session, &filled, parameters)).await;
+    session.statement.locking = outer;
+    result
+}
+
+/// Carries out one locking query; `before` has the rows of those that have run. Gives its plan too.
+pub(super) async fn locked_rows(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    locking: &BoundLocking,
+    parameters: &[Datum],
+    before: &[Arc<MemTable>],
+) -> Result<(LogicalPlan, Vec<RecordBatch>), Report> {
+    let plan = filled(locking.plan.clone(), before)?;
+    let query = Box::pin(Locking::new(session, prepared, locking, parameters, before)).await?;
+    let batches = Box::pin(query.run(session, prepared, &plan, parameters)).await?;
+    Ok((plan, batches))
 }
 
 /// Puts the rows of the locking queries in their places in a statement.

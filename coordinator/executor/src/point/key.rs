@@ -26,7 +26,10 @@ pub(super) struct PointKey {
 
 /// Whether the encoded key loses nothing of a type, so that equal keys are equal values.
 pub(crate) fn is_lossless(ty: SqlType) -> bool {
-    !matches!(ty.scalar, Scalar::Numeric | Scalar::Jsonb | Scalar::Bpchar | Scalar::Interval | Scalar::Float4 | Scalar::Float8)
+    !matches!(
+        ty.scalar,
+        Scalar::Numeric | Scalar::Jsonb | Scalar::Bpchar | Scalar::Citext | Scalar::Interval | Scalar::Float4 | Scalar::Float8
+    )
 }
 
 /// `t.<visible> = value` or the other way round, the value without columns.

@@ -31,7 +31,7 @@ pub struct Given<'a> {
     pub context: Arc<StatementContext>,
     pub prepared: &'a Prepared,
     pub parameters: &'a [Datum],
-    parts: HashMap<String, Arc<dyn TableSource>>,
+    pub(crate) parts: HashMap<String, Arc<dyn TableSource>>,
     /// For the rows that the statement keeps in memory until it ends.
     memory: Reservation,
 }

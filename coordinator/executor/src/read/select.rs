@@ -215,7 +215,8 @@ async fn run_optimised(
     }
     // The snapshot is kept as long as somebody reads.
     let kept = Arc::clone(context);
-    let calls = if session.state().routines().next().is_some() { routine_calls::expected(session, &plan, context) } else { None };
+    let may_call = prepared.bound.calls_routines || session.state().routines().next().is_some();
+    let calls = if may_call { routine_calls::expected(session, &plan, context) } else { None };
     let batches: ResultStream = Box::pin(planner.execute(physical, context)?.inspect(move |_| _ = &kept));
     match calls {
         Some(calls) => routine_calls::serve(session, batches, calls).await,

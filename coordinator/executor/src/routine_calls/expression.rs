@@ -168,7 +168,7 @@ impl Expression {
                     if *is_strict && values.iter().any(Datum::is_null) {
                         return Ok(Datum::Null);
                     }
-                    Arc::clone(&session.hosts.routines).call(session, invocation, values).await
+                    super::call(session, invocation, values).await
                 }
                 Self::Case { branches, otherwise } => {
                     for (when, then) in branches {

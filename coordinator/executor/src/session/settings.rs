@@ -18,6 +18,13 @@ impl SessionState {
         FormatSettings { transaction_micros, ..*self.settings.format() }
     }
 
+    /// The `xmin` for the rows of the running transaction.
+    pub(crate) fn transaction_stamp(&self) -> u32 {
+        let began = self.transaction.began_micros().unwrap_or_else(|| self.asked_at());
+        // Sessions that begin at one moment differ.
+        common::row::xmin_at(began.cast_unsigned().wrapping_mul(4_099).wrapping_add(self.connected.pid.unsigned_abs().into()))
+    }
+
     /// The settings that expressions read, for a statement that begins now.
     pub fn expression_settings(&self) -> SessionSettings {
         let asked = self.asked_at();
@@ -30,6 +37,7 @@ impl SessionState {
         SessionSettings {
             search_path,
             barred_schemas,
+            stamp: self.statement.stamp,
             types: Arc::clone(view.state().user_types()),
             routines: Arc::clone(view.routines()),
             temporary_schema: self.temporary_schema.clone(),

@@ -22,6 +22,10 @@ pub struct StatementState {
     pub ignores_row_events: bool,
     /// Whether the point path may leave its write in the transaction's buffer.
     pub may_buffer: bool,
+    /// The `xmin` of the rows that it writes, if it returns that.
+    pub(crate) stamp: Option<u32>,
+    /// What its plans need to call its locking queries.
+    pub(crate) locking: Option<Box<crate::locks::called_locking::CalledLocking>>,
 }
 
 /// What a statement has found of rows that it references; they are locked.

@@ -203,7 +203,12 @@ impl SessionState {
 
     /// 25P02 for anything but the end of a block that has failed.
     pub fn refuse_in_failed_block(&self, statement: &ParsedStatement) -> Result<(), Report> {
-        if !self.transaction.is_failed() || transaction_control::ends_block(statement) {
+        if transaction_control::ends_block(statement) { Ok(()) } else { self.refuse_if_failed() }
+    }
+
+    /// 25P02 in a block that has failed.
+    pub fn refuse_if_failed(&self) -> Result<(), Report> {
+        if !self.transaction.is_failed() {
             return Ok(());
         }
         Err(Report::new(

@@ -1,6 +1,7 @@
 //! INSERT: rows come from a plan (or a list of expressions), are checked, keyed, routed, and committed in one go; large ones flow to their owners as
 //! provisional writes and are committed at the end.
 
+use crate::routine_calls::{answering, complete_row};
 use std::sync::Arc;
 
 use binder::bound::BoundInsert;
@@ -70,12 +71,19 @@ pub(crate) struct Added {
     pub table: Oid,
     /// The columns of the named table.
     pub row: Vec<Datum>,
+    /// It was there before, and has been changed.
+    pub is_updated: bool,
 }
 
 impl Added {
     /// What RETURNING is given beside the row ([`binder::bound::BoundReturning`]).
     pub(crate) fn given(&self, targets: &TargetTree) -> Vec<Datum> {
-        if targets.is_divided() { vec![Datum::Oid(self.table.0)] } else { Vec::new() }
+        targets.is_divided().then_some(Datum::Oid(self.table.0)).into_iter().chain([self.xmax()]).collect()
+    }
+
+    /// PostgreSQL shows the transaction that has locked the old row; what counts is that it is not 0.
+    pub(crate) fn xmax(&self) -> Datum {
+        Datum::Oid(u32::from(self.is_updated))
     }
 }
 
@@ -91,12 +99,12 @@ pub(crate) async fn add_row(
     let member = targets.route(&named, session.settings.format())?;
     let target = &member.target;
     let Some(mut visible) = insert_row(session, target, member.placed(named)).await? else { return Ok(None) };
-    target.generate(&mut visible)?;
-    target.check(&visible, session.settings.format())?;
+    complete_row(session, target, &mut visible).await?;
     let row = member.shown(visible.clone());
     let (key, stored) = row_ids.stored(session, target, visible).await?;
-    target.add_insert(writes, key, &stored)?;
-    Ok(Some(Added { table: target.table.oid, row }))
+    writes.stamp = session.statement.stamp;
+    answering(session, target, |_| target.add_insert(writes, key.clone(), &stored)).await?;
+    Ok(Some(Added { table: target.table.oid, row, is_updated: false }))
 }
 
 /// The writing half of a statement that adds rows: INSERT and COPY.

@@ -11,7 +11,6 @@ use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::LogicalPlan;
 use futures::StreamExt;
 use query::memory::Spool;
-use rpc::worker_api::Precondition;
 use schema::target_tree::TargetTree;
 use schema::write_set::WriteSet;
 
@@ -19,7 +18,7 @@ use crate::read::local_rows::Given;
 use crate::session::SessionState;
 use crate::triggers::delete_row;
 use crate::write::found_rows::{FoundRows, RowToChange, SpooledRows, selected};
-use crate::write::update_delete::write_changed;
+use crate::write::update_delete::{add_removal, write_changed};
 
 /// What there is to do.
 pub(crate) struct Merge {
@@ -72,7 +71,7 @@ impl Merge {
         }
         let is_deleted = delete_row(session, &member.target, &old).await?;
         if is_deleted {
-            member.target.add_delete(writes, row.key, &old, Precondition::None)?;
+            add_removal(&member.target, session, &row.key, &old, writes).await?;
         }
         Ok(is_deleted)
     }

@@ -118,11 +118,15 @@ impl Attempt<'_> {
         parts: &[BoundPart],
         main: &BoundStatement,
     ) -> Result<Result<Done, Stale>, Report> {
+        session.statement.locking.iter_mut().for_each(|locking| locking.known.clear());
         let unread = parts.iter().rev().filter(|part| part.is_unread);
         for part in parts.iter().filter(|part| !part.is_unread) {
             match self.part(session, own, &part.statement).await? {
                 Ok(outcome) => self.given.add_rows(&part.rows, &part.types, outcome.rows).await?,
                 Err(stale) => return Ok(Err(stale)),
+            }
+            if let Some(locking) = &mut session.statement.locking {
+                locking.parts.clone_from(&self.given.parts);
             }
         }
         self.is_last_part = unread.clone().next().is_none();
@@ -316,7 +320,7 @@ impl Attempt<'_> {
             let is_routed = table != targets.root().table.oid;
             let proposed = Proposed { target, on_conflict, types: &types, given: &self.given, settings: &settings, is_routed };
             let done = proposed.add(session, own.as_mut(), rows, (writes, &mut self.touched)).await?;
-            written.extend(done.into_iter().map(|row| Added { table, row: member.shown(row) }));
+            written.extend(done.into_iter().map(|added| Added { row: member.shown(added.row), ..added }));
         }
         Ok(written)
     }

@@ -4,6 +4,9 @@
 //! remove one before the commit. With further unique indexes each row is looked at in turn: what the statement names ([`crate::constraints::unique_keys`]) decides
 //! whether the row is there already, and all other keys may then refuse it as they refuse any new row.
 
+use crate::constraints::exclusion;
+use crate::routine_calls::{answering, complete_row};
+use catalog::objects::UniqueConstraint;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -25,13 +28,13 @@ use schema::target_table::TargetTable;
 use schema::write_set::{Refusal, WriteSet};
 use txn::transaction::{Committed, Transaction};
 
-use crate::constraints::unique_keys::{UniqueKey, refuse_deferrable};
+use crate::constraints::unique_keys::{Place, UniqueKey, refuse_deferrable};
 use crate::locks::lock_rows::lock_rows;
 use crate::read::local_rows::Given;
 use crate::result::stream::{ResultStream, batch_rows};
 use crate::session::SessionState;
 use crate::triggers::{insert_row, update_row};
-use crate::write::insert::{RowIds, WRITE_SET_BYTES_MAX, send};
+use crate::write::insert::{Added, RowIds, WRITE_SET_BYTES_MAX, send};
 use crate::write::returning::{Outcome, Returned};
 
 /// How often a row is tried when the row that it collides with comes and goes.
@@ -147,8 +150,8 @@ async fn add_all(
 ) -> Result<(Outcome, WriteSet), Report> {
     let (mut writes, mut touched) = (WriteSet::default(), Touched::default());
     loop {
-        for visible in proposed.add(session, own.as_deref_mut(), rows, (&mut writes, &mut touched)).await? {
-            returned.add(session, &visible, &[]).await?;
+        for added in proposed.add(session, own.as_deref_mut(), rows, (&mut writes, &mut touched)).await? {
+            returned.add(session, &added.row, &[added.xmax()]).await?;
         }
         if !is_last || writes.bytes() >= WRITE_SET_BYTES_MAX {
             let refusal = send(session, own.as_deref_mut(), proposed.target.version, &mut writes).await?;
@@ -178,10 +181,9 @@ impl Proposed<'_> {
     }
 
     /// Whether nothing but the table's own key can collide.
-    fn only_the_key_is_unique(&self, session: &SessionState) -> bool {
-        let state = session.state();
-        let other = self.target.table.indexes.iter().filter_map(|oid| state.index(*oid)).any(|index| index.unique);
-        !other && self.target.row_id.is_none()
+    fn only_the_key_is_unique(&self) -> bool {
+        let target = &self.target;
+        target.unique_indexes.is_empty() && target.row_id.is_none() && !target.table.uniques.iter().any(UniqueConstraint::is_exclusion)
     }
 
     /// Locks what the rows collide with, and adds what is to be written to `writes`.
@@ -191,20 +193,22 @@ impl Proposed<'_> {
         mut own: Option<&mut Transaction>,
         rows: Vec<Vec<Datum>>,
         (writes, touched): (&mut WriteSet, &mut Touched),
-    ) -> Result<Vec<Vec<Datum>>, Report> {
+    ) -> Result<Vec<Added>, Report> {
         let update = self.compile()?;
         let update = update.as_ref();
         refuse_deferrable(&self.target, self.on_conflict.arbiter)?;
+        if update.is_some() && exclusion::among(&self.target.table, self.on_conflict.arbiter).next().is_some() {
+            return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, "ON CONFLICT DO UPDATE not supported with exclusion constraints"));
+        }
         let mut keyed = Vec::with_capacity(rows.len());
         let mut row_ids = RowIds::default();
         for visible in rows {
             let Some(mut visible) = insert_row(session, &self.target, visible).await? else { continue };
-            self.target.generate(&mut visible)?;
-            self.target.check(&visible, session.settings.format())?;
+            complete_row(session, &self.target, &mut visible).await?;
             let (key, stored) = row_ids.stored(session, &self.target, visible).await?;
             keyed.push((key, stored));
         }
-        if self.only_the_key_is_unique(session) {
+        if self.only_the_key_is_unique() {
             return self.write_locked(session, own, update, keyed, (writes, touched)).await;
         }
         let deciding = UniqueKey::all(&session.state(), &self.target, self.on_conflict.arbiter)?;
@@ -222,7 +226,7 @@ impl Proposed<'_> {
         update: Option<&Update>,
         rows: Vec<(Bytes, Vec<Datum>)>,
         (writes, touched): (&mut WriteSet, &mut Touched),
-    ) -> Result<Vec<Vec<Datum>>, Report> {
+    ) -> Result<Vec<Added>, Report> {
         let wait = session.lock_wait();
         let keys = rows.iter().map(|(key, _)| key.clone()).collect();
         let existing = lock_rows(transaction_of(session, own).await?, &self.target, keys, LockMode::ForUpdate, wait).await?;
@@ -233,10 +237,11 @@ impl Proposed<'_> {
             if let Some(existing) = &existing {
                 bound.check(existing.version)?;
             }
+            writes.stamp = session.statement.stamp;
             match (existing, update) {
                 (None, _) if inserted.insert(key.clone()) => {
                     touched.insert(row)?;
-                    written.push(self.target.visible_of(&stored));
+                    written.push(self.added(&stored, false));
                     self.target.add_insert(writes, key, &stored)?;
                 }
                 (_, None) => {}
@@ -244,7 +249,7 @@ impl Proposed<'_> {
                     let old = self.target.decode(&found.row)?;
                     if let Some(new) = self.updated(session, update, &old, &stored).await? {
                         touched.insert(row)?;
-                        written.push(self.target.visible_of(&new));
+                        written.push(self.added(&new, true));
                         self.target.add_update(writes, key, &old, &new, Precondition::None)?;
                     }
                 }
@@ -283,12 +288,12 @@ impl Proposed<'_> {
             }
         }
         let Some(mut new) = update_row(session, &self.target, old, new).await? else { return Ok(None) };
-        self.target.generate(&mut new)?;
+        answering(session, &self.target, |_| self.target.generate(&mut new)).await?;
         if self.is_routed && !self.target.is_home_of(&new)? {
             let detail = "The result tuple would appear in a different partition than the original tuple.";
             return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, "invalid ON UPDATE specification").with_detail(detail));
         }
-        self.target.check(&new, session.settings.format())?;
+        answering(session, &self.target, |format| self.target.check(&new, format)).await?;
         let mut stored = old.to_vec();
         for (value, &at) in new.into_iter().zip(self.target.visible.iter()) {
             stored[at] = value;
@@ -318,18 +323,23 @@ impl Proposed<'_> {
         deciding: &[UniqueKey<'_>],
         (key, stored): (Bytes, Vec<Datum>),
         touched: &mut Touched,
-    ) -> Result<Option<Vec<Datum>>, Report> {
+    ) -> Result<Option<Added>, Report> {
         let (table, version, wait) = (self.target.table.oid, self.target.version, session.lock_wait());
         for _ in 0..ATTEMPTS_MAX {
+            let places = answering(session, &self.target, |_| deciding.iter().map(|unique| unique.place(&key, &stored)).collect()).await?;
             let transaction = transaction_of(session, own.as_deref_mut()).await?;
-            let Some(existing) = existing_row(transaction, deciding, (&key, &stored), wait).await? else {
+            let Some(existing) = existing_row(transaction, deciding, places, wait).await? else {
+                if update.is_none() && Box::pin(exclusion::keeps_out(session, &self.target, self.on_conflict.arbiter, &stored)).await? {
+                    return Ok(None);
+                }
                 let mut writes = WriteSet::default();
-                self.target.add_insert(&mut writes, key.clone(), &stored)?;
-                let refusal = transaction.write(version, &mut writes, wait).await?;
+                writes.stamp = session.statement.stamp;
+                answering(session, &self.target, |_| self.target.add_insert(&mut writes, key.clone(), &stored)).await?;
+                let refusal = transaction_of(session, own.as_deref_mut()).await?.write(version, &mut writes, wait).await?;
                 self.refused(session, refusal)?;
                 session.statement.row_events.append(&mut writes.take_events());
                 touched.insert((table, key))?;
-                return Ok(Some(self.target.visible_of(&stored)));
+                return Ok(Some(self.added(&stored, false)));
             };
             let bound = session.transaction.bound();
             if update.is_none() && bound.is_none() {
@@ -348,15 +358,21 @@ impl Proposed<'_> {
             let Some(new) = self.updated(session, update, &old, &stored).await? else { return Ok(None) };
             touched.insert((table, existing.clone()))?;
             let mut writes = WriteSet::default();
-            self.target.add_update(&mut writes, existing, &old, &new, Precondition::None)?;
+            writes.stamp = session.statement.stamp;
+            answering(session, &self.target, |_| self.target.add_update(&mut writes, existing.clone(), &old, &new, Precondition::None))
+                .await?;
             let refusal = match own.as_deref_mut() {
                 Some(own) => own.write(version, &mut writes, wait).await?,
                 None => session.write(version, &mut writes, wait).await?,
             };
             self.refused(session, refusal)?;
-            return Ok(Some(self.target.visible_of(&new)));
+            return Ok(Some(self.added(&new, true)));
         }
         Err(Report::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent update"))
+    }
+
+    fn added(&self, stored: &[Datum], is_updated: bool) -> Added {
+        Added { table: self.target.table.oid, row: self.target.visible_of(stored), is_updated }
     }
 
     fn refused(&self, session: &SessionState, refusal: Option<Refusal>) -> Result<(), Report> {
@@ -371,11 +387,13 @@ impl Proposed<'_> {
 async fn existing_row(
     transaction: &mut Transaction,
     deciding: &[UniqueKey<'_>],
-    row: (&Bytes, &[Datum]),
+    places: Vec<Option<Place>>,
     wait: LockWait,
 ) -> Result<Option<Bytes>, Report> {
-    for unique in deciding {
-        if let Some(existing) = unique.lock(transaction, row, wait).await? {
+    for (unique, place) in deciding.iter().zip(places) {
+        if let Some(place) = place
+            && let Some(existing) = unique.lock_place(transaction, place, wait).await?
+        {
             return Ok(Some(existing));
         }
     }

@@ -74,7 +74,7 @@ impl Returning {
     pub(crate) fn row(&self, visible: &[Datum], from: &[Datum], parameters: &[Datum]) -> Result<Vec<Datum>, Report> {
         match &self.how {
             How::Rows(expressions) => expressions.iter().map(|e| e.evaluate(&[visible, from], parameters)).collect(),
-            How::Plan(_) => Ok(visible.iter().chain(from).cloned().collect()),
+            How::Plan(_) => Ok(visible.iter().chain(from).take(self.inputs.len()).cloned().collect()),
         }
     }
 }

@@ -5,6 +5,7 @@
 //! plan runs again at a new snapshot: rows already locked cannot change any more, so this ends, and the statement as a whole sees one
 //! snapshot. The number of rows is limited by the memory that their keys take ([`super::found_rows`]).
 
+use crate::routine_calls::{answering, complete_row};
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
@@ -206,7 +207,7 @@ impl<'a> Change<'a> {
             if !delete_row(session, target, &old).await? {
                 return Ok(());
             }
-            target.add_delete(writes, row.key, &old, Precondition::None)?;
+            add_removal(target, session, &row.key, &old, writes).await?;
             member.shown(target.visible_of(&old))
         };
         returned.add(session, &shown, &from).await
@@ -246,30 +247,42 @@ pub(crate) async fn write_changed(
     let new = member.changed(target.visible_of(old), named);
     let Some(mut new) = update_row(session, target, old, new).await? else { return Ok(None) };
     if !targets.is_divided() || target.is_home_of(&new)? {
-        add_new_row(target, session, key, old, &mut new, writes)?;
-        return Ok(Some(Added { table: target.table.oid, row: member.shown(new) }));
+        add_new_row(target, session, key, old, &mut new, writes).await?;
+        return Ok(Some(Added { table: target.table.oid, row: member.shown(new), is_updated: true }));
     }
     if !delete_row(session, target, old).await? {
         return Ok(None);
     }
-    target.add_delete(writes, key, old, Precondition::None)?;
+    add_removal(target, session, &key, old, writes).await?;
+    writes.note_move(target.table.oid, &key, || target.stored(new.clone(), None));
     Box::pin(add_row(session, targets, &mut RowIds::default(), member.shown(new), writes)).await
 }
 
 /// Checks and adds new visible values of a row.
-pub(crate) fn add_new_row(
+pub(crate) async fn add_new_row(
     target: &TargetTable,
-    session: &SessionState,
+    session: &mut SessionState,
     key: Bytes,
     old: &[Datum],
     new: &mut [Datum],
     writes: &mut WriteSet,
 ) -> Result<(), Report> {
-    target.generate(new)?;
-    target.check(new, session.settings.format())?;
+    complete_row(session, target, new).await?;
     let mut stored = old.to_vec();
     for (value, &at) in new.iter().zip(target.visible.iter()) {
         stored[at] = value.clone();
     }
-    target.add_update(writes, key, old, &stored, Precondition::None)
+    writes.stamp = session.statement.stamp;
+    answering(session, target, |_| target.add_update(writes, key.clone(), old, &stored, Precondition::None)).await
+}
+
+/// Adds the removal of a locked row.
+pub(crate) async fn add_removal(
+    target: &TargetTable,
+    session: &mut SessionState,
+    key: &Bytes,
+    old: &[Datum],
+    writes: &mut WriteSet,
+) -> Result<(), Report> {
+    answering(session, target, |_| target.add_delete(writes, key.clone(), old, Precondition::None)).await
 }

@@ -4,6 +4,7 @@ pub(crate) mod activity;
 pub(crate) mod constraints;
 pub(crate) mod databases;
 pub(crate) mod dependencies;
+pub(crate) mod extensions;
 pub(crate) mod functions;
 pub(crate) mod locks;
 pub(crate) mod policies;
@@ -71,8 +72,6 @@ pub(crate) fn source(name: &str) -> RowSource {
         "pg_settings" => activity::pg_settings,
         "pg_cursors" => activity::pg_cursors,
         "pg_prepared_statements" => activity::pg_prepared_statements,
-        "pg_available_extensions" => activity::pg_available_extensions,
-        "pg_extension" => activity::pg_extension,
         "pg_stat_progress_create_index" => return RowSource::Asked(activity::pg_stat_progress_create_index),
         "pg_stat_activity" => return RowSource::Asked(activity::pg_stat_activity),
         "pg_stat_ssl" => return RowSource::Asked(activity::pg_stat_ssl),
@@ -87,6 +86,20 @@ pub(crate) fn source(name: &str) -> RowSource {
         "pg_sequences" => return RowSource::Asked(sequences::pg_sequences),
         "pg_stat_all_tables" | "pg_stat_user_tables" => return RowSource::Asked(usage::pg_stat_user_tables),
         "pg_statio_all_tables" | "pg_statio_user_tables" => relations::pg_statio_user_tables,
+        _ => return of_extensions(name),
+    })
+}
+
+fn of_extensions(name: &str) -> RowSource {
+    RowSource::Computed(match name {
+        "pg_available_extensions" => extensions::pg_available_extensions,
+        "pg_available_extension_versions" => extensions::pg_available_extension_versions,
+        "pg_extension" => extensions::pg_extension,
+        "pg_ts_config" => extensions::pg_ts_config,
+        "pg_ts_config_map" => extensions::pg_ts_config_map,
+        "pg_ts_dict" => extensions::pg_ts_dict,
+        "pg_ts_parser" => extensions::pg_ts_parser,
+        "pg_ts_template" => extensions::pg_ts_template,
         _ => return RowSource::Empty,
     })
 }

@@ -294,8 +294,9 @@ fn in_buckets_ok(structure: &Structure, alternatives: &[Bounds<&Term>]) -> bool 
 fn bounds<'t>(structure: &Structure, terms: &[&'t Term]) -> Bounds<&'t Term> {
     let mut found = Bounds { equal: Vec::new(), range: Vec::new() };
     let is_search = |term: &&Term| matches!(term.test, Test::Has(..));
-    if let Some((_, subject, _)) = &structure.searched {
-        found.range.extend(terms.iter().copied().filter(is_search).filter(|term| term.subject.expr == *subject));
+    if let Some((_, subject, ty)) = &structure.searched {
+        let suits = |term: &&Term| term.test.search().is_some_and(|search| search.suits(*ty));
+        found.range.extend(terms.iter().copied().filter(suits).filter(|term| term.subject.expr == *subject));
     }
     for subject in structure.subjects.iter().map_while(Option::as_ref) {
         let of_subject = || terms.iter().copied().filter(|term| term.subject.expr == *subject && !is_search(term));

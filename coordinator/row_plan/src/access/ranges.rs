@@ -11,7 +11,7 @@ use datafusion::logical_expr::Operator;
 use partition::hash::{HASH_PREFIX_LEN, bucket_prefix, hash_prefix};
 use partition::key::{KeyColumn, KeySchema};
 use partition::range::{KeyRange, successor};
-use query::inverted::searched_tokens;
+use query::inverted::{Sought, searched_tokens};
 use types::format_settings::TimeZone;
 
 use crate::access::paths::Bounds;
@@ -121,23 +121,20 @@ impl Ranges<'_> {
         Ok(())
     }
 
-    /// Adds the ranges of the tokens that some searches of one column go by: if [`needs_all`], each range has all rows that match.
-    pub(crate) fn add_tokens(&self, column: usize, searches: &[Test<usize>], out: &mut Vec<KeyRange>) -> Result<(), NoRanges> {
-        let of_all = needs_all(searches);
-        let mut lists = searches.iter().filter_map(|test| match test {
-            Test::Has(search, place) if search.needs_all() == of_all => searched_tokens(column, *search, &self.values[*place]),
-            _ => None,
-        });
-        let mut tokens = lists.next().ok_or(NoRanges::Unsuited)?;
-        if of_all {
-            tokens = tokens.into_iter().chain(lists.flatten()).take(TOKENS_MAX).collect();
+    /// Adds the ranges of the tokens that some searches of one column go by. Answers whether each of them has all rows that match.
+    pub(crate) fn add_tokens(&self, column: usize, searches: &[Test<usize>], out: &mut Vec<KeyRange>) -> Result<bool, NoRanges> {
+        let lists = searches.iter().filter_map(|test| searched_tokens(column, test.search()?, &self.values[*test.values().first()?]));
+        let (of_all, of_any): (Vec<Sought>, Vec<Sought>) = lists.partition(|sought| sought.needs_all);
+        let needs_all = !of_all.is_empty();
+        let tokens = match needs_all {
+            true => of_all.into_iter().flat_map(|sought| sought.tokens).take(TOKENS_MAX).collect(),
+            false => of_any.into_iter().next().ok_or(NoRanges::Unsuited)?.tokens,
+        };
+        for range in tokens {
+            let end = |op, token: &i64| compared(self.key.columns[0], op, &Datum::Int8(*token));
+            out.push(end(Operator::GtEq, range.start())?.intersect(&end(Operator::LtEq, range.end())?));
         }
-        for token in tokens {
-            let mut prefix = Vec::new();
-            encode(self.key.columns[0], &Datum::Int8(token), &mut prefix)?;
-            out.push(KeyRange::prefix(&prefix));
-        }
-        Ok(())
+        Ok(needs_all)
     }
 
     /// The encoded values of one column that a test leaves.
@@ -161,11 +158,6 @@ impl Ranges<'_> {
             _ => Err(NoRanges::Unsuited),
         }
     }
-}
-
-/// Whether one of some searches matches only rows with all its tokens.
-pub(crate) fn needs_all(searches: &[Test<usize>]) -> bool {
-    searches.iter().any(|test| matches!(test, Test::Has(search, _) if search.needs_all()))
 }
 
 fn encode(column: KeyColumn, value: &Datum, out: &mut Vec<u8>) -> Result<(), NoRanges> {

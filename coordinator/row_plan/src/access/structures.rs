@@ -56,7 +56,8 @@ pub(crate) fn structures(item: &TableItem, catalog: &CatalogState, props: &Execu
         searched: None,
     };
     let mut all = vec![Arc::new(own)];
-    for index in catalog.indexes_of(table).filter(|index| index.state == IndexState::Ready && (index.has_entries() || is_inverted(index))) {
+    for index in catalog.indexes_of(table).filter(|index| index.state == IndexState::Ready && (index.is_searchable() || is_inverted(index)))
+    {
         let (cut_by, mut key, routing) = match &index.scope {
             IndexScope::Local => (table.storage, index.key.clone(), None),
             IndexScope::Global { partitioning, .. } => (index.storage, partitioning.key.clone(), Some(partitioning.columns.len())),

@@ -6,6 +6,7 @@
 use arrow::datatypes::DataType;
 use common::ranges::RangeKind;
 use common::types::{Scalar, SqlType};
+use datafusion::common::ScalarValue;
 use datafusion::logical_expr::utils::split_binary;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, lit};
 use functions::described_call;
@@ -63,6 +64,15 @@ impl<V> Test<V> {
         })
     }
 
+    /// What it asks of an inverted index.
+    pub(crate) fn search(&self) -> Option<Search> {
+        match self {
+            Self::Has(search, _) => Some(*search),
+            Self::Like(_) => Some(Search::Pattern),
+            _ => None,
+        }
+    }
+
     /// Whether it names the values that the subject may have.
     pub(crate) fn is_equality(&self) -> bool {
         matches!(self, Self::OneOf(_) | Self::AnyOf(_) | Self::IsNull)
@@ -109,6 +119,7 @@ enum Wrapper {
     DecimalWidened,
     FloatKey,
     BlanksCut,
+    Folded,
     Midnight,
     InZone,
 }
@@ -131,6 +142,7 @@ impl Wrapper {
             "decimal_widen" => Self::DecimalWidened,
             "float_key" => Self::FloatKey,
             "bpchar_key" => Self::BlanksCut,
+            "citext_key" => Self::Folded,
             "midnight" => Self::Midnight,
             "midnight_in_zone" => Self::InZone,
             "assign_by_settings" | "cast_by_settings" if call.result == Scalar::Timestamptz.into() => Self::InZone,
@@ -148,6 +160,7 @@ impl Wrapper {
             Self::NumericKey | Self::NumericBytes | Self::DecimalWidened => is_integer || ty.scalar == Scalar::Numeric,
             Self::FloatKey => is_integer || matches!(ty.scalar, Scalar::Float4 | Scalar::Float8),
             Self::BlanksCut => ty.scalar == Scalar::Bpchar,
+            Self::Folded => ty.scalar == Scalar::Citext,
             Self::Midnight => ty.scalar == Scalar::Date,
             Self::InZone => matches!(ty.scalar, Scalar::Date | Scalar::Timestamp),
         };
@@ -242,7 +255,7 @@ impl Subjects<'_> {
             return None;
         }
         let array_type = described_call(condition).filter(|_| matches!(test, Test::AnyOf(_) | Test::Has(..)));
-        let array_type = array_type.and_then(|call| call.arg_types.get(usize::from(call.name != "<@")));
+        let array_type = array_type.and_then(|call| call.arg_types.get(call.args.iter().position(|arg| test.values().contains(arg))?));
         Some(Term {
             value_type: array_type.copied().unwrap_or_else(|| subject.value_type()),
             needs: test.values().iter().flat_map(|value| self.symbols.needs(value)).collect(),
@@ -259,10 +272,6 @@ impl Subjects<'_> {
     }
 
     fn test(&self, condition: &Expr) -> Option<(Subject, Test<Expr>)> {
-        let text = |expr| {
-            let is_text = |subject: &Subject| matches!(subject.ty.scalar, Scalar::Text | Scalar::Varchar | Scalar::Name);
-            self.subject(expr).filter(is_text)
-        };
         let unzoned = |expr| self.subject(expr).filter(|subject| !subject.wrappers.contains(&Wrapper::InZone));
         match condition {
             Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
@@ -274,27 +283,46 @@ impl Subjects<'_> {
             Expr::IsTrue(operand) => self.truth(operand, true),
             Expr::IsFalse(operand) | Expr::Not(operand) => self.truth(operand, false),
             Expr::Like(like) if !like.negated && !like.case_insensitive && like.escape_char.is_none() => {
-                Some((text(&like.expr)?, Test::Like(Expr::clone(&like.pattern))))
+                self.like(&like.expr, &like.pattern)
             }
             _ => {
                 let call = described_call(condition).filter(|call| call.collation.is_none_or(|by| by.definition().is_deterministic))?;
-                let ([operand, value], [ty, _]) = (call.args, call.arg_types) else { return None };
+                let ([operand, value, more @ ..], [ty, ..]) = (call.args, call.arg_types) else { return None };
                 let has_same_blanks = |subject: &Subject| (subject.ty.scalar == Scalar::Bpchar) == (ty.scalar == Scalar::Bpchar);
                 let has =
                     |search, whole, part: &Expr| Some((self.subject(whole).filter(Subject::is_bare)?, Test::Has(search, part.clone())));
+                let is_positive =
+                    |threshold: &Expr| matches!(threshold.as_literal(), Some(ScalarValue::Float64(Some(value))) if *value > 0.0);
                 match call.name {
+                    "trigrams_reach" if more.first().is_some_and(is_positive) => {
+                        has(Search::Similar, operand, value).or_else(|| has(Search::Similar, value, operand))
+                    }
+                    _ if !more.is_empty() => None,
+                    "@@" | "@@@" if ty.scalar == Scalar::Tsvector => has(Search::Matches, operand, value),
+                    "@@" | "@@@" if ty.scalar == Scalar::Tsquery => has(Search::Matches, value, operand),
                     "@>" => has(Search::Contains, operand, value),
                     "<@" => has(Search::Contains, value, operand),
                     "&&" => has(Search::Overlaps, operand, value).or_else(|| has(Search::Overlaps, value, operand)),
                     "?" | "?|" => has(Search::AnyKey, operand, value),
                     "?&" => has(Search::AllKeys, operand, value),
                     "any =" => Some((unzoned(operand).filter(has_same_blanks)?, Test::AnyOf(value.clone()))),
-                    "~~" | "like_rows" => Some((text(operand)?, Test::Like(value.clone()))),
-                    "starts_with" | "^@" => Some((text(operand)?, Test::StartsWith(value.clone()))),
+                    "~~" | "like_rows" => self.like(operand, value),
+                    "starts_with" | "^@" => Some((self.text(operand)?, Test::StartsWith(value.clone()))),
                     _ => None,
                 }
             }
         }
+    }
+
+    fn text(&self, expr: &Expr) -> Option<Subject> {
+        self.subject(expr).filter(|subject| matches!(subject.ty.scalar, Scalar::Text | Scalar::Varchar | Scalar::Name))
+    }
+
+    /// ILIKE is LIKE in lower case, as trigrams are.
+    fn like(&self, operand: &Expr, pattern: &Expr) -> Option<(Subject, Test<Expr>)> {
+        let lowered = || described_call(operand).filter(|call| call.name == "lower" && call.collation.is_none())?.args.first();
+        let in_any_case = || Some((self.text(lowered()?)?, Test::Has(Search::Pattern, pattern.clone())));
+        self.text(operand).map(|subject| (subject, Test::Like(pattern.clone()))).or_else(in_any_case)
     }
 
     fn comparison(&self, side: &Expr, op: Operator, value: &Expr) -> Option<(Subject, Test<Expr>)> {

@@ -22,7 +22,6 @@ use rpc::worker_api::{GetRequest, ReadAt};
 use super::frame::place;
 use super::{Run, Stop};
 use crate::access::paths::Sorted;
-use crate::access::ranges::needs_all;
 use crate::steps::{Path, Read};
 
 /// So many entries of each token are read at first, to find the rarest.
@@ -53,19 +52,8 @@ fn failed(report: Report) -> Stop {
 }
 
 impl Run<'_> {
-    pub(super) async fn fetch(
-        &mut self,
-        read: &Read,
-        path: &Path,
-        mut lookups: Vec<Lookup>,
-        limit: Option<usize>,
-    ) -> Result<Vec<Found>, Stop> {
+    pub(super) async fn fetch(&mut self, read: &Read, path: &Path, lookups: Vec<Lookup>, limit: Option<usize>) -> Result<Vec<Found>, Stop> {
         let structure = &path.structure;
-        if let (Some(index), [bounds]) = (&structure.index, path.alternatives.as_slice())
-            && needs_all(&bounds.range)
-        {
-            self.keep_rarest_tokens(structure.cut_by, index.storage, &mut lookups).boxed().await?;
-        }
         let source = match &structure.index {
             Some(index) if !structure.is_global() && read.covered.is_some() => ReadSource::Entries(index.storage),
             Some(index) if !structure.is_global() => ReadSource::Rows(index.storage),
@@ -100,7 +88,7 @@ impl Run<'_> {
     }
 
     /// Leaves each lookup in an inverted index the spans of one token: that with the fewest entries.
-    async fn keep_rarest_tokens(&mut self, relation: RelationId, index: RelationId, lookups: &mut [Lookup]) -> Result<(), Stop> {
+    pub(super) async fn keep_rarest_tokens(&mut self, relation: RelationId, index: RelationId, lookups: &mut [Lookup]) -> Result<(), Stop> {
         let mut limit = PROBED_ENTRIES;
         loop {
             let mut tokens: BTreeMap<(usize, Bytes), Lookup> = BTreeMap::new();

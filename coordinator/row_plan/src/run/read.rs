@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, BinaryArray, UInt64Array};
+use arrow::array::{ArrayRef, BinaryArray, UInt32Array, UInt64Array};
 use arrow::datatypes::{Field, Schema};
 use bytes::Bytes;
 use catalog::objects::{Partition, PartitionMap};
@@ -111,7 +111,11 @@ impl<'a> Run<'a> {
     async fn answers(&mut self, stage: &Stage, read: &Read, rows: Rows<'_>, limit: Option<usize>) -> Result<Vec<Answers>, Stop> {
         let mut answers = Vec::with_capacity(read.paths.len());
         for (at, path) in read.paths.iter().enumerate() {
-            let (lookups, of_row) = self.lookups(read, path, rows)?;
+            let mut needs_all = path.structure.searched.is_some() && path.alternatives.len() == 1;
+            let (mut lookups, of_row) = self.lookups(read, path, rows, &mut needs_all)?;
+            if let Some(index) = path.structure.index.as_ref().filter(|_| needs_all) {
+                Box::pin(self.keep_rarest_tokens(path.structure.cut_by, index.storage, &mut lookups)).await?;
+            }
             if let Some(trace) = &mut self.trace {
                 let partitions = &mut trace[stage.number].partitions;
                 partitions.resize(read.paths.len(), Default::default());
@@ -123,7 +127,7 @@ impl<'a> Run<'a> {
     }
 
     /// The distinct lookups of the rows, and for each row its own.
-    fn lookups(&mut self, read: &Read, path: &Path, rows: Rows<'_>) -> Result<(Vec<Lookup>, Vec<usize>), Stop> {
+    fn lookups(&mut self, read: &Read, path: &Path, rows: Rows<'_>, needs_all: &mut bool) -> Result<(Vec<Lookup>, Vec<usize>), Stop> {
         let (reader, unit) = (&self.execution.reader, Frame::default());
         let is_too_new = |index: &Arc<_>| reader.is_older_than(index, read.table());
         if path.structure.index.as_ref().is_some_and(is_too_new) || reader.is_before_repartition(read.table()) {
@@ -149,14 +153,14 @@ impl<'a> Run<'a> {
             });
         }
         if !path.is_correlated {
-            return Ok((vec![self.lookup(read, path, &values, &cut)?], Vec::new()));
+            return Ok((vec![self.lookup(read, path, &values, &cut, needs_all)?], Vec::new()));
         }
         let (mut known, mut of_row) = (HashMap::<Lookup, usize>::new(), Vec::with_capacity(rows.frame.len()));
         for row in 0..rows.frame.len() {
             for (at, column, ty) in &columns {
                 values[*at] = Cow::Owned(cell(column, row, *ty)?);
             }
-            let (lookup, next) = (self.lookup(read, path, &values, &cut)?, known.len());
+            let (lookup, next) = (self.lookup(read, path, &values, &cut, needs_all)?, known.len());
             if rows.frame.len() == 1 {
                 return Ok((vec![lookup], Vec::new()));
             }
@@ -167,13 +171,14 @@ impl<'a> Run<'a> {
         Ok((lookups, of_row))
     }
 
-    /// The spans for one row's values.
+    /// The spans for one row's values. Clears `needs_all` if a matching row may lack some of the tokens of an inverted index.
     fn lookup(
         &mut self,
         read: &Read,
         path: &Path,
         values: &[Cow<'_, Datum>],
         (map, bounds): &(Arc<PartitionMap>, Arc<Bounds>),
+        needs_all: &mut bool,
     ) -> Result<Lookup, Stop> {
         let count_max = 2 * self.rows_left + 1;
         let ranges = Ranges { key: &path.structure.key, values, zone: self.execution.zone, count_max };
@@ -190,7 +195,7 @@ impl<'a> Run<'a> {
         } else {
             let mut all = Vec::new();
             path.alternatives.iter().try_for_each(|alternative| match &path.structure.searched {
-                Some((column, ..)) => ranges.add_tokens(*column, &alternative.range, &mut all),
+                Some((column, ..)) => ranges.add_tokens(*column, &alternative.range, &mut all).map(|of_all| *needs_all &= of_all),
                 None => ranges.add(alternative, read.order.columns > 0, &mut all),
             })?;
             let all = normalise(all);
@@ -226,6 +231,10 @@ impl<'a> Run<'a> {
         }
         if read.gives.contains(&item.version_slot()) {
             columns.push((item.version_slot(), Arc::new(UInt64Array::from_iter_values(hits.iter().map(|hit| hit.version.0)))));
+        }
+        if read.gives.contains(&item.xmin_slot()) {
+            let xmins = hits.iter().map(|hit| common::row::xmin(&hit.value, hit.version.0));
+            columns.push((item.xmin_slot(), Arc::new(UInt32Array::from_iter_values(xmins))));
         }
         Ok(())
     }

@@ -7,7 +7,9 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use functions::resolve::{function_exists, is_aggregate, is_window, operator_exists};
+use common::user_types::extensions::{Extension, Extensions};
+use datafusion::logical_expr::Volatility;
+use functions::resolve::{function_exists, is_aggregate, is_window, operator_exists, registry};
 use types::text::quoting::quote_ident;
 
 use crate::built_in::pg_type;
@@ -37,11 +39,27 @@ pub static FUNCTIONS: LazyLock<Vec<Function>> = LazyLock::new(|| {
         let called = match f.kind {
             "a" => is_aggregate(f.name),
             "w" => is_window(f.name),
-            _ => function_exists(f.name),
+            _ => function_exists(f.name, Extensions::default()) || f.name.starts_with("tsvector_update_trigger"),
         };
         called || of_types.contains(&f.oid.0)
     };
     lines(include_str!("pg_proc.txt")).map(read).filter(exists).collect()
+});
+
+/// The functions of the extensions, whether these were created or not. Their oids are never stored.
+pub static OF_EXTENSIONS: LazyLock<Vec<(Extension, Function)>> = LazyLock::new(|| {
+    const FIRST: u32 = 15_200;
+    let function = |(f, oid): (registry::ExtensionFunction, u32)| {
+        let volatility = match f.volatility {
+            Volatility::Immutable => "i",
+            Volatility::Stable => "s",
+            Volatility::Volatile => "v",
+        };
+        let (result, arguments) = (f.result.oid().0, f.arguments.iter().map(|ty| ty.oid().0).collect());
+        let (name, strict, returns_set) = (f.name, f.is_strict, f.returns_set);
+        (f.extension, Function { oid: Oid(oid), name, kind: "f", volatility, strict, returns_set, variadic: 0, result, arguments })
+    };
+    registry::extension_functions().into_iter().zip(FIRST..).map(function).collect()
 });
 
 /// Functions over a state of type internal: CREATE AGGREGATE can name them, but nobody can call them.
@@ -79,7 +97,7 @@ fn read(words: Vec<&'static str>) -> Function {
 
 /// The function with this oid.
 pub fn function(oid: Oid) -> Option<&'static Function> {
-    BY_OID.get(&oid).map(|at| &FUNCTIONS[*at])
+    BY_OID.get(&oid).map(|at| &FUNCTIONS[*at]).or_else(|| OF_EXTENSIONS.iter().map(|(_, f)| f).find(|f| f.oid == oid))
 }
 
 /// A function's name.

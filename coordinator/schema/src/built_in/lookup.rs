@@ -41,7 +41,7 @@ pub fn language_named(name: &str) -> Option<Oid> {
 /// The oid of a type that the server is born with.
 pub fn own_type_named(name: &str) -> Option<Oid> {
     let name = name.to_ascii_lowercase();
-    pg_type::all().iter().find(|ty| ty.name == name).map(|ty| ty.oid)
+    pg_type::all().iter().find(|ty| ty.name == name && ty.extension().is_none()).map(|ty| ty.oid)
 }
 
 /// The oid of a function of the server's, or an aggregate, for arguments of just these types.
@@ -88,14 +88,6 @@ pub const LANGUAGES: [(Oid, &str, bool, bool); 4] = [
 
 /// The extension that every database has from the start, as in PostgreSQL.
 pub const OWN: &str = "plpgsql";
-
-/// Name, version and comment of the extensions that are accepted.
-pub const EXTENSIONS: &[(&str, &str, &str)] = &[
-    (OWN, "1.0", "PL/pgSQL procedural language"),
-    ("pg_stat_statements", "1.10", "calls, times and partitions of statements"),
-    ("pgcrypto", "1.3", "cryptographic functions"),
-    ("uuid-ossp", "1.1", "generate universally unique identifiers (UUIDs)"),
-];
 
 /// Whether a schema of the system has that name.
 pub fn schema_exists(name: &str) -> bool {

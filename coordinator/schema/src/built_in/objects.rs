@@ -15,6 +15,9 @@ use common::user_types::UserType;
 use super::definitions::{self, SystemRelation};
 use crate::storage_parameters::shown;
 
+/// A table's own key is a constraint and an index with one oid. The constraint's comment is stored as that of this column.
+pub const KEY_CONSTRAINT: i16 = -1;
+
 /// An index, or a table's own key.
 #[derive(Clone)]
 pub struct ListedIndex<'a> {
@@ -335,7 +338,7 @@ fn listed_index<'a>(table: &'a Table, index: &'a Arc<Index>) -> ListedIndex<'a> 
         table,
         columns: index.columns.clone(),
         include: &index.include,
-        unique: index.unique || table.uniques.iter().any(|u| u.enforced_by == Enforcement::Index(index.oid)),
+        unique: index.unique || table.keys().any(|u| u.enforced_by == Enforcement::Index(index.oid)),
         ready: index.state == IndexState::Ready,
         constraint: table.uniques.iter().find(|u| u.enforced_by == Enforcement::Index(index.oid)),
         storage: Some(index.storage),

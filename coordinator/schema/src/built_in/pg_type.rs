@@ -5,6 +5,8 @@ use std::sync::LazyLock;
 
 use catalog::objects::routines::RoutineType;
 use common::ids::Oid;
+use common::types::SqlType;
+use common::user_types::extensions::Extension;
 
 /// PostgreSQL's row of a type; the numbers of functions are their oids.
 pub struct PgType {
@@ -23,6 +25,13 @@ pub struct PgType {
     pub align: &'static str,
     pub storage: &'static str,
     pub collation: Oid,
+}
+
+impl PgType {
+    /// The extension that it comes with.
+    pub fn extension(&self) -> Option<Extension> {
+        Extension::of_type(SqlType::from_oid(self.oid)?.scalar)
+    }
 }
 
 static TYPES: LazyLock<Vec<PgType>> =

@@ -2,6 +2,7 @@
 
 use common::error::Report;
 use common::sqlstate::SqlState;
+use common::types::Scalar;
 use types::format_settings::FormatSettings;
 use types::settings_text;
 use types::text::encodings::Charset;
@@ -40,7 +41,7 @@ pub(super) fn fixed(known: &Definition) -> Report {
 pub(super) fn check(known: &Definition, name: &str, value: &str, current: &FormatSettings) -> Result<String, Report> {
     let value = normalized(known, name, value, current)?;
     let needs_an_effect = match known.name {
-        "ignore_checksum_failure" | "zero_damaged_pages" => value == "on",
+        "default_with_oids" | "ignore_checksum_failure" | "zero_damaged_pages" => value == "on",
         "backslash_quote" => value == "off",
         "session_preload_libraries" | "local_preload_libraries" => !value.is_empty(),
         _ => false,
@@ -52,6 +53,11 @@ fn normalized(known: &Definition, name: &str, value: &str, current: &FormatSetti
     match &known.kind {
         Kind::Text if known.name == "timezone_abbreviations" && value != known.default => {
             Err(Report::unsupported(format!("the set of time zone abbreviations \"{value}\"")))
+        }
+        Kind::Text if known.name == "default_text_search_config" => {
+            let built_in =
+                types::system::object_names::search_objects(Scalar::Regconfig).find(|known| known.name.eq_ignore_ascii_case(value));
+            Ok(built_in.map_or_else(|| value.to_owned(), |known| format!("pg_catalog.{}", known.name)))
         }
         Kind::Text => Ok(value.to_owned()),
         Kind::Bool => parse_bool(value)

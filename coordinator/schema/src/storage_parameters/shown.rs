@@ -150,7 +150,7 @@ pub fn of_index(state: &CatalogState, table: &Table, index: &Index) -> Vec<Param
 }
 
 fn shape<'a>(table: &Table, index: &'a Index) -> IndexShape<'a> {
-    let of_key = table.uniques.iter().any(|unique| unique.enforced_by == Enforcement::Index(index.oid));
+    let of_key = table.keys().any(|unique| unique.enforced_by == Enforcement::Index(index.oid));
     IndexShape { columns: &index.columns, unique: index.unique || of_key, has_entries: index.has_entries() }
 }
 

@@ -74,7 +74,7 @@ impl Coordinator {
 
     async fn compare(&self, state: &CatalogState, index: &Index, pace: Pace) -> Result<Findings, Report> {
         let mut findings = Findings::default();
-        let Some(table) = state.table(index.table).filter(|_| index.has_entries() || is_inverted(index)) else { return Ok(findings) };
+        let Some(table) = state.table(index.table).filter(|_| index.is_searchable() || is_inverted(index)) else { return Ok(findings) };
         let of_table = state.partition_map(table.storage).ok_or_else(|| Report::internal("a table has no partition map"))?;
         let of_index = state.partition_map(index.storage).unwrap_or_else(|| Arc::clone(&of_table));
         let mut snapshot = self.snapshot_with(state, index).await?;

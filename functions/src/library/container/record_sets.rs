@@ -57,7 +57,11 @@ pub(crate) fn definitions() -> Vec<Definition> {
     let records = RECORDS.iter().map(|(name, _)| {
         columns_typed(&defined_key(name), defined_records, |args| list_of(&fields_of_definitions(args))).nullable().stable().hidden()
     });
-    let numbered = columns_typed(&defined_key(NUMBERED), numbered, |_| list_of(&fields_of(&[DataType::Int16, DataType::Int32]))).hidden();
+    let numbered = columns_typed(&defined_key(NUMBERED), numbered, |args| {
+        list_of(&fields_of(&[args.last().cloned().unwrap_or(DataType::Null), DataType::Int32]))
+    })
+    .nullable()
+    .hidden();
     let options = columns_typed(&defined_key(OPTIONS), option_parts, |_| list_of(&fields_of(&[DataType::Utf8, DataType::Utf8]))).hidden();
     let access = columns_typed(&defined_key(ACCESS_LISTS), access_parts, |_| list_of(&fields_of(&access_types()))).stable().hidden();
     pairs.chain(records).chain([numbered, options, access]).collect()
@@ -132,10 +136,10 @@ fn numbered(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResult<Colu
         }
         lengths.push(numbers.len() - before);
     }
-    let columns = [(Scalar::Int2, &elements), (Scalar::Int4, &numbers)];
-    let columns = columns.into_iter().map(|(ty, values)| array_from(ty.into(), values).map_err(raise_row));
+    let columns = [(ty.element(), &elements), (Scalar::Int4.into(), &numbers)];
+    let columns = columns.into_iter().map(|(ty, values)| array_from(ty, values).map_err(raise_row));
     let columns = columns.collect::<DataFusionResult<Vec<_>>>()?;
-    answer(lists(fields_of(&[DataType::Int16, DataType::Int32]), columns, lengths, arrays.nulls().cloned())?, constant)
+    answer(lists(fields_of(&[ty.element().arrow(), DataType::Int32]), columns, lengths, arrays.nulls().cloned())?, constant)
 }
 
 pub(crate) fn fields_of(types: &[DataType]) -> Fields {

@@ -60,7 +60,7 @@ fn local_time(args: &Args<'_>) -> Datum {
     datetime::timestamp_to_time(local(args)).map_or(Datum::Null, Datum::Time)
 }
 
-fn clock_micros() -> i64 {
+pub(crate) fn clock_micros() -> i64 {
     static CLOCK: LazyLock<SystemClock> = LazyLock::new(SystemClock::new);
     CLOCK.unix_micros()
 }

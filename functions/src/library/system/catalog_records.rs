@@ -43,7 +43,7 @@ const COMMIT: &[(&str, Given)] =
 const OBJECT: &[Given] = &[Given::One(Scalar::Oid), Given::One(Scalar::Oid), Given::One(Scalar::Int4)];
 const NAMES: &[Given] = &[Given::One(Scalar::Text), Given::Array(Scalar::Text), Given::Array(Scalar::Text)];
 
-const RECORDS: [CatalogRecord; 10] = [
+const RECORDS: [CatalogRecord; 11] = [
     CatalogRecord { name: "pg_last_committed_xact", arguments: &[], columns: COMMIT, is_set: false },
     CatalogRecord {
         name: "pg_xact_commit_timestamp_origin",
@@ -129,6 +129,30 @@ const RECORDS: [CatalogRecord; 10] = [
         is_set: true,
     },
     CatalogRecord {
+        name: "pg_show_all_settings",
+        arguments: &[],
+        columns: &[
+            ("name", Given::One(Scalar::Text)),
+            ("setting", Given::One(Scalar::Text)),
+            ("unit", Given::One(Scalar::Text)),
+            ("category", Given::One(Scalar::Text)),
+            ("short_desc", Given::One(Scalar::Text)),
+            ("extra_desc", Given::One(Scalar::Text)),
+            ("context", Given::One(Scalar::Text)),
+            ("vartype", Given::One(Scalar::Text)),
+            ("source", Given::One(Scalar::Text)),
+            ("min_val", Given::One(Scalar::Text)),
+            ("max_val", Given::One(Scalar::Text)),
+            ("enumvals", Given::Array(Scalar::Text)),
+            ("boot_val", Given::One(Scalar::Text)),
+            ("reset_val", Given::One(Scalar::Text)),
+            ("sourcefile", Given::One(Scalar::Text)),
+            ("sourceline", Given::One(Scalar::Int4)),
+            ("pending_restart", Given::One(Scalar::Bool)),
+        ],
+        is_set: true,
+    },
+    CatalogRecord {
         name: "partita.verify_index",
         arguments: &[Given::One(Scalar::Regclass)],
         columns: &[("problem", Given::One(Scalar::Text)), ("entry", Given::One(Scalar::Text)), ("row_key", Given::One(Scalar::Text))],
@@ -148,6 +172,7 @@ const ROWS: [ArrowTypeFn; RECORDS.len()] = [
     rows_of::<7>,
     rows_of::<8>,
     rows_of::<9>,
+    rows_of::<10>,
 ];
 
 fn rows_of<const AT: usize>(_: &[DataType]) -> DataType {

@@ -186,7 +186,9 @@ fn format_type(args: &Args<'_>) -> Result<Datum, ValueError> {
         return text("-");
     }
     let modifier = if args.is_null(1) { None } else { Some(args.int4(1)?) };
-    if let Some(ty) = SqlType::from_oid(Oid(oid)) {
+    // The name of an extension's type may need its schema.
+    let is_own = |ty: &SqlType| common::user_types::extensions::Extension::of_type(ty.scalar).is_none() || args.catalog().is_none();
+    if let Some(ty) = SqlType::from_oid(Oid(oid)).filter(is_own) {
         return text(match (ty.scalar, modifier) {
             (_, None) => ty.plain_name(),
             (scalar, Some(modifier @ 0..)) if shows_any_modifier(scalar) => {

@@ -2,9 +2,11 @@
 //!
 //! The catalog gives the numbers, by the time when a transaction began. A snapshot of now sees all that began before, and no others.
 
+use crate::resolve::registry::call_hidden;
 use common::datum::Datum;
 use common::sqlstate::SqlState;
-use common::types::Scalar;
+use common::types::{Scalar, SqlType};
+use datafusion::logical_expr::Expr;
 use types::error::ValueError;
 use types::system::transaction_ids::{Snapshot, long_from_bytes};
 
@@ -23,6 +25,31 @@ fn long(value: u64) -> Datum {
     Datum::Bytea(value.to_be_bytes().to_vec().into())
 }
 
+const ROW_PLACE: &str = "row_place(bytea,oid) tid";
+const ROW_STAMP: &str = "row_stamp() xid";
+const CATALOG_PLACE: &str = "catalog_place(variadic any) tid";
+
+/// A `ctid`: the six bytes that are shown, and then all that identifies the row, so that no two rows have the same.
+fn place(identity: Vec<u8>) -> Datum {
+    let hash = <md5::Md5 as md5::Digest>::digest(&identity);
+    Datum::Bytea([&hash[..6], &identity].concat().into())
+}
+
+/// The `ctid` of a table's row, from its key and its table's oid.
+pub fn row_place(key: Expr, table: Expr) -> Expr {
+    call_hidden(ROW_PLACE, vec![Scalar::Bytea.into(), Scalar::Oid.into()], Scalar::Tid.into(), vec![key, table])
+}
+
+/// The `ctid` of a system catalog's row, from its columns.
+pub fn catalog_place(columns: Vec<Expr>, types: Vec<SqlType>) -> Expr {
+    call_hidden(CATALOG_PLACE, types, Scalar::Tid.into(), columns)
+}
+
+/// The `xmin` of the rows that the statement writes.
+pub fn row_stamp() -> Expr {
+    call_hidden(ROW_STAMP, Vec::new(), Scalar::Xid.into(), Vec::new())
+}
+
 fn snapshot(args: &Args<'_>, index: usize) -> Result<Snapshot, ValueError> {
     match Snapshot::from_bytes(args.bytes(index)?) {
         Some(snapshot) => Ok(snapshot),
@@ -37,6 +64,9 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("txid_status(int8) text", ask_catalog).volatile(),
         row("pg_xact_status(xid8) text", ask_catalog).volatile(),
         ask("pg_export_snapshot() text"),
+        row(ROW_PLACE, |a| Ok(place([&a.oid(1)?.to_be_bytes()[..], a.bytes(0)?].concat()))).hidden(),
+        row(ROW_STAMP, |a| Ok(a.settings().stamp.map_or(Datum::Null, Datum::Oid))).volatile().hidden(),
+        row(CATALOG_PLACE, |a| Ok(place(format!("{:?}", a.values).into_bytes()))).hidden().nullable(),
         row("=(xid,int4) bool", |a| Ok(Datum::Bool(a.oid(0)? == a.int4(1)?.cast_unsigned()))),
         row("<>(xid,int4) bool", |a| Ok(Datum::Bool(a.oid(0)? != a.int4(1)?.cast_unsigned()))),
         row("xid(xid8) xid", |a| Ok(Datum::Oid(long_from_bytes(a.bytes(0)?) as u32))),

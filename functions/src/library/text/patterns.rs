@@ -27,7 +27,6 @@ static FAMILY: Family = Family::new(definitions);
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = vec![
         row("like_rows(text,text) bool", |a| like::like(a.text(0)?, a.text(1)?).map(Datum::Bool)).hidden(),
-        build("@@(text,text) bool", |_, _| Err(FunctionError::Unsupported("text search".into()))),
         row("like_escape(text,text) text", |a| text(like::like_escape(a.text(0)?, a.text(1)?)?)),
         row("like_escape(bytea,bytea) bytea", |a| Ok(Datum::Bytea(like::like_escape_bytes(a.bytes(0)?, a.bytes(1)?)?.into()))),
     ];

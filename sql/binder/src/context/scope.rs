@@ -1,5 +1,6 @@
 //! The names that a query's expressions may use.
 
+use crate::context::system_columns;
 use common::composites::RowType;
 use common::datum::Datum;
 use common::ids::Oid;
@@ -212,8 +213,7 @@ pub(crate) fn row_scope(qualifier: &str, name: &str, info: &RelationInfo) -> Sco
             column.origin = Some((info.oid, if info.kind == RelationKind::View { place } else { of.attnum }));
         }
         if info.kind == RelationKind::Table {
-            let value = resolve::literal(&Datum::Oid(info.oid.0), Scalar::Oid.into());
-            table.system.push(ScopeColumn { name: TABLE_OID.to_owned(), arrow: value.arrow(), value, origin: None, merged: false });
+            table.system.extend([system_columns::constant(TABLE_OID, info.oid.0), system_columns::constant(system_columns::XMAX, 0)]);
         }
     }
     scope

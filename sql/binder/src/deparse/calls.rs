@@ -20,7 +20,7 @@ use super::terms::unwritten;
 use super::{Form, Level, Writer, Written};
 use crate::context::sort_keys::direction;
 use crate::error::Result;
-use crate::expr::call::function_name;
+use crate::expr::call::{extensions_needed, function_name};
 use crate::expr::literal::string;
 use crate::expr::operators::spread_row;
 use crate::expr::unnested;
@@ -71,7 +71,7 @@ impl Writer<'_, '_> {
             let call = format!("{}({})", self.routine_name(&aggregate), self.inside_call(&given, list, level, indent)?);
             return Ok(Written { has_columns: true, ..Written::new(call + &self.after_call(function, level, indent)?, ty, Form::Call) });
         }
-        let name = function_name(&function.name)?;
+        let name = function_name(&function.name, self.settings)?;
         if matches!(function.args, FunctionArguments::None) && is_bare_function(&name) {
             let ty = self.binder.expression(tree, level.env)?.ty;
             return Ok(Written::new(name.to_ascii_uppercase(), ty, Form::Plain));
@@ -108,7 +108,7 @@ impl Writer<'_, '_> {
                 name.to_ascii_uppercase()
             }
             _ if name.starts_with("partita.") => name.clone(),
-            _ => quote_ident(&name),
+            _ => self.extension_name(extensions_needed(&name), quote_ident(&name)),
         };
         let text = format!("{shown}({}){}", self.inside_call(&given, list, level, indent)?, self.after_call(function, level, indent)?);
         let has_columns = function.over.is_some() || resolve::is_aggregate(&name);

@@ -2,6 +2,7 @@
 
 use common::datum::Datum;
 use common::types::{Scalar, SqlType};
+use common::user_types::extensions::Extension;
 use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
@@ -51,7 +52,7 @@ impl Writer<'_, '_> {
     }
 
     pub(super) fn constant(&self, value: &Datum, ty: SqlType) -> Written {
-        let text = types::value::text_output::to_text(value, ty, &self.settings.format);
+        let text = self.search_object(value, ty).unwrap_or_else(|| types::value::text_output::to_text(value, ty, &self.settings.format));
         let is_bare = match (value, ty.typmod) {
             (Datum::Bool(_), _) => return Written::new(if text == "t" { "true" } else { "false" }, ty, Form::Plain),
             (Datum::Null, _) => return Written::new(format!("NULL::{}", self.type_name(ty)), ty, Form::Plain),
@@ -62,6 +63,18 @@ impl Writer<'_, '_> {
         };
         let text = if is_bare { text } else { format!("{}::{}", quoted(&text), self.type_name(ty)) };
         Written::new(text, ty, Form::Plain)
+    }
+
+    /// The name of a text search configuration or dictionary, with its schema if the search path lacks that.
+    fn search_object(&self, value: &Datum, ty: SqlType) -> Option<String> {
+        let (Datum::Oid(oid), Scalar::Regconfig | Scalar::Regdictionary) = (value, ty.scalar) else { return None };
+        let (schema, object) = resolve::search_objects(self.settings).find(|(_, object)| object.oid.0 == *oid)?;
+        Some(self.in_schema(schema, quote_ident(&object.name)))
+    }
+
+    fn in_schema(&self, schema: &str, name: String) -> String {
+        let is_searched = schema == "pg_catalog" || self.settings.search_path.iter().any(|own| own == schema);
+        if is_searched { name } else { format!("{}.{name}", quote_ident(schema)) }
     }
 
     /// A constant that the binder has bound.
@@ -90,12 +103,22 @@ impl Writer<'_, '_> {
     /// A type's name, with its schema where the bare name means another one or none.
     pub(super) fn type_name(&self, ty: SqlType) -> String {
         let settings = self.settings;
-        let Some((user, is_array)) = settings.types.by_either_oid(ty.oid()) else { return ty.to_string() };
+        let Some((user, is_array)) = settings.types.by_either_oid(ty.oid()) else {
+            return self.extension_name(Extension::of_type(ty.scalar), ty.to_string());
+        };
         let is_found = settings.types.found(&settings.search_path, &user.name).is_some_and(|found| found.oid == user.oid);
         let brackets = if is_array { "[]" } else { "" };
         match if is_found { None } else { settings.types.name_of(user.oid) } {
             Some((schema, _)) => format!("{}.{}{brackets}", quote_ident(schema), quote_ident(&user.name)),
             None => format!("{}{brackets}", quote_ident(&user.name)),
+        }
+    }
+
+    /// The name of what one of these extensions may define, with its schema if the search path lacks that.
+    pub(super) fn extension_name(&self, extensions: impl IntoIterator<Item = Extension>, name: String) -> String {
+        match extensions.into_iter().find_map(|extension| self.settings.types.schema_of(extension)) {
+            Some(schema) => self.in_schema(schema, name),
+            None => name,
         }
     }
 

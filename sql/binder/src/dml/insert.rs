@@ -1,9 +1,11 @@
 //! INSERT.
 
+use crate::context::system_columns;
 use common::datum::Datum;
 use common::error::SqlError;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
+use common::user_types::extensions::Extensions;
 use datafusion::logical_expr::Expr;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
@@ -20,9 +22,8 @@ use crate::context::environment::Environment;
 use crate::context::relation::{Output, Relation};
 use crate::context::scope::{Scope, row_scope};
 use crate::dml::assignments::{is_default, refuse_default, refuse_generated};
-use crate::dml::returning::given_table;
+use crate::dml::returning::given_columns;
 use crate::error::{BindError, Result};
-use crate::expr::call::function_name;
 use crate::expr::operators::is_star;
 use crate::schema::{ColumnInfo, Generated, RelationInfo, RelationKind};
 use crate::view::updatable::{Place, ViewChange, ViewTarget};
@@ -68,8 +69,10 @@ impl Binder<'_> {
         let shown = alias.unwrap_or_else(|| shape.name.clone());
         let mut scope = row_scope("t", &shown, shape);
         scope.tables[0].row_type = Some(view.as_ref().map_or_else(|| self.row_type(shape), |view| view.row_type));
-        let given = if info.is_divided { given_table(&mut scope) } else { Vec::new() };
         let mut on_conflict = self.on_conflict(insert.on.as_ref(), shape, &scope, ctes)?;
+        let is_upsert = on_conflict.is_some() && system_columns::is_returned(system_columns::XMAX, insert.returning.as_deref());
+        let given = given_columns(&mut scope, info.is_divided, is_upsert);
+        self.stamp_rows(&mut scope, insert.returning.as_deref());
         let mut returning = self.returning(insert.returning.as_deref(), &scope, &given, ctes)?;
         let reads = returning.is_some() || on_conflict.is_some();
         let checked = self.beneath(view.as_ref(), || self.checked_insert(&source, &info, reads))?;
@@ -239,7 +242,8 @@ impl Binder<'_> {
 fn makes_rows(values: &Values) -> bool {
     let [row] = values.rows.as_slice() else { return false };
     let is_set = |tree: &Tree| match tree {
-        Tree::Function(function) => function_name(&function.name).is_ok_and(|name| resolve::is_set_returning(&name)),
+        Tree::Function(function) => syntax::ident::name_parts(&function.name)
+            .is_ok_and(|parts| parts.last().is_some_and(|name| resolve::is_set_returning(name, Extensions::ALL))),
         _ => false,
     };
     row.content.iter().any(is_set) && !row.content.iter().any(is_default)

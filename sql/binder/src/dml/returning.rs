@@ -1,6 +1,6 @@
 //! RETURNING: expressions over the rows that a change wrote, which the executor gives as `t.<i>` and `from.<i>`.
 
-use common::datum::Datum;
+use crate::context::system_columns::{self, XMAX, XMIN};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::common::{Column, TableReference};
@@ -28,18 +28,33 @@ pub(crate) fn from_scope(tables: &[ScopeTable]) -> Vec<ScopeTable> {
     tables
 }
 
-/// Of a row that goes to a partition, which one is known when it is written: its `tableoid` becomes what RETURNING is given beside the row.
-pub(crate) fn given_table(scope: &mut Scope) -> Vec<ScopeTable> {
-    let value = resolve::literal(&Datum::Null, Scalar::Oid.into());
-    let column = ScopeColumn { name: TABLE_OID.to_owned(), arrow: value.arrow(), value, origin: None, merged: false };
-    let given = from_scope(&[ScopeTable { columns: vec![column], ..ScopeTable::default() }]);
-    if let Some(target) = scope.tables.first_mut().filter(|target| !target.system.is_empty()) {
-        target.system = given.iter().flat_map(|table| table.columns.clone()).collect();
+/// The system columns of an inserted row that are known when it is written: the `tableoid` of a partition, and the `xmax` of an upsert. They become what
+/// RETURNING is given beside the row.
+pub(crate) fn given_columns(scope: &mut Scope, is_divided: bool, is_upsert: bool) -> Vec<ScopeTable> {
+    let wanted = [(TABLE_OID, is_divided), (XMAX, is_upsert)].into_iter().filter(|(_, is_wanted)| *is_wanted);
+    let columns: Vec<ScopeColumn> = wanted.map(|(name, _)| system_columns::constant(name, 0)).collect();
+    if columns.is_empty() {
+        return Vec::new();
+    }
+    let given = from_scope(&[ScopeTable { columns, ..ScopeTable::default() }]);
+    for own in scope.tables.iter_mut().take(1).flat_map(|target| &mut target.system) {
+        if let Some(column) = given[0].columns.iter().find(|column| column.name == own.name) {
+            own.clone_from(column);
+        }
     }
     given
 }
 
 impl Binder<'_> {
+    /// Gives the rows that an INSERT or UPDATE writes their `xmin`, if its RETURNING list may name that.
+    pub(crate) fn stamp_rows(&self, scope: &mut Scope, items: Option<&[SelectItem]>) {
+        let target = scope.tables.first_mut().filter(|target| !target.system.is_empty());
+        if let Some(target) = target.filter(|_| system_columns::is_returned(XMIN, items)) {
+            target.system.push(system_columns::named(XMIN, TypedExpr::new(functions::row_stamp(), Scalar::Xid)));
+            self.stamps_rows.set(true);
+        }
+    }
+
     /// `scope` is the table's columns, and then those of `from`.
     pub(crate) fn returning(
         &self,

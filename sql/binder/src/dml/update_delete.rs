@@ -1,5 +1,6 @@
 //! UPDATE and DELETE: a query that gives the rows to change, each once.
 
+use crate::context::system_columns;
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
@@ -91,7 +92,8 @@ impl Binder<'_> {
         outputs.extend(target.own_outputs());
         let named = target.info.columns.iter().zip(new);
         outputs.extend(named.map(|(column, value)| Output { name: column.name.clone(), value, origin: None }));
-        let (returning, source) = self.change_source(plan, outputs, &target.scope, target.shape(), update.returning.as_deref(), ctes)?;
+        let (returning, source) =
+            self.change_source(plan, outputs, &target.scope, target.shape(), (update.returning.as_deref(), true), ctes)?;
         let simple = if from.is_empty() && target.is_plain() && !is_current_of(update.selection.as_ref()) {
             self.simple_change(&target.scope.tables[0], &target.info, update.selection.as_ref(), &update.assignments)?
         } else {
@@ -113,7 +115,8 @@ impl Binder<'_> {
         let plan = self.restricted(&target, delete.selection.as_ref(), ctes)?;
         let mut outputs = outputs_of(&target.identity);
         outputs.extend(target.own_outputs());
-        let (returning, source) = self.change_source(plan, outputs, &target.scope, target.shape(), delete.returning.as_deref(), ctes)?;
+        let (returning, source) =
+            self.change_source(plan, outputs, &target.scope, target.shape(), (delete.returning.as_deref(), false), ctes)?;
         let simple = if using.is_empty() && target.is_plain() && !is_current_of(delete.selection.as_ref()) {
             self.simple_change(&target.scope.tables[0], &target.info, delete.selection.as_ref(), &[])?
         } else {
@@ -202,7 +205,7 @@ impl Binder<'_> {
         mut outputs: Vec<Output>,
         scope: &Scope,
         info: &RelationInfo,
-        returning: Option<&[SelectItem]>,
+        (returning, is_update): (Option<&[SelectItem]>, bool),
         ctes: Option<&Ctes<'_>>,
     ) -> Result<(Option<BoundReturning>, Relation)> {
         // The columns that USING has made are given to RETURNING like those of any table.
@@ -210,6 +213,7 @@ impl Binder<'_> {
             [ScopeTable { columns: item.joined.clone(), ..ScopeTable::default() }, ScopeTable { joined: Vec::new(), ..item.clone() }]
         };
         let mut others: Vec<ScopeTable> = scope.tables[1..].iter().flat_map(apart).collect();
+        others.iter_mut().for_each(|table| table.system.retain(|column| system_columns::is_returned(&column.name, returning)));
         let is_joined = !others.is_empty();
         let mut shown = row_scope("t", &scope.tables[0].name, info);
         shown.tables[0].row_type = Some(self.row_type(info));
@@ -225,8 +229,9 @@ impl Binder<'_> {
         if let (Some(_), Some(table), Some(target)) =
             (of_row, from.last(), shown.tables.first_mut().filter(|target| !target.system.is_empty()))
         {
-            target.system.clone_from(&table.columns);
+            target.system.splice(..1, table.columns.clone());
         }
+        self.stamp_rows(&mut shown, returning.filter(|_| is_update));
         shown.tables.extend(from[..named].iter().cloned());
         let bound = self.returning(returning, &shown, &from, ctes)?;
         if bound.is_some() {

@@ -1,5 +1,7 @@
 //! Function calls: scalar functions, aggregates, window functions, set-returning functions, and calls with a syntax of their own.
 
+use common::user_types::extensions::{Extension, Extensions};
+use functions::context::SessionSettings;
 use std::sync::Arc;
 
 use common::composites::{RowDefinition, RowType};
@@ -33,13 +35,14 @@ fn variadic(arg: &FunctionArg) -> Option<&Tree> {
     }
 }
 
-/// The name of a function, without `pg_catalog`. Those of the schema `partita` keep it.
-pub(crate) fn function_name(name: &ObjectName) -> Result<String> {
+/// The name of a function, without `pg_catalog` or the schema of its extension. Those of the schema `partita` keep it.
+pub(crate) fn function_name(name: &ObjectName, settings: &SessionSettings) -> Result<String> {
     let mut parts = syntax::ident::name_parts(name)?;
     match (parts.len(), parts.pop()) {
         (1, Some(name)) => Ok(name),
         (2, Some(name)) if parts[0] == "pg_catalog" || parts[0] == "information_schema" => Ok(name),
         (2, Some(name)) if parts[0] == "partita" => Ok(format!("partita.{name}")),
+        (2, Some(name)) if is_of_extension_in(&parts[0], &name, settings) => Ok(name),
         (_, name) => {
             let shown = parts.into_iter().chain(name).collect::<Vec<_>>().join(".");
             Err(BindError::new(SqlState::UNDEFINED_FUNCTION, format!("function {shown} does not exist")))
@@ -47,10 +50,21 @@ pub(crate) fn function_name(name: &ObjectName) -> Result<String> {
     }
 }
 
+/// Whether an extension in a schema has a function or an operator of that name.
+pub(crate) fn is_of_extension_in(schema: &str, name: &str, settings: &SessionSettings) -> bool {
+    resolve::registry::extensions_with(name).any(|extension| settings.is_schema_of(schema, extension))
+}
+
+/// The extensions without which PostgreSQL has no function of that name. Partita has `uuid_generate_v4` in every database.
+pub fn extensions_needed(name: &str) -> impl Iterator<Item = Extension> {
+    let is_needed = name == "uuid_generate_v4" || !is_built_in(name, Extensions::default());
+    resolve::registry::extensions_with(name).filter(move |_| is_needed)
+}
+
 /// Whether the server has a function of that name, of any kind, or a form that is written as a call.
-fn is_built_in(name: &str) -> bool {
-    let is_type = || common::types::SCALARS.iter().any(|row| row.3 == name);
-    resolve::function_exists(name)
+fn is_built_in(name: &str, extensions: Extensions) -> bool {
+    let is_type = || common::types::SCALARS.iter().any(|row| row.3 == name && extensions.has(Extension::of_type(row.0)));
+    resolve::function_exists(name, extensions)
         || resolve::is_aggregate(name)
         || resolve::is_window(name)
         || matches!(name, "array" | "row" | "grouping" | ROW_VALUE)
@@ -62,7 +76,7 @@ impl Binder<'_> {
     fn field_by_call(&self, name: &str, row: &TypedExpr) -> Result<Option<TypedExpr>> {
         // Rows become texts by casts that are written as such.
         let is_cast = matches!(name, "text" | "varchar" | "name" | "bpchar");
-        if !row.ty.scalar.is_row() || row.ty.is_array || resolve::function_exists(name) && !is_cast {
+        if !row.ty.scalar.is_row() || row.ty.is_array || resolve::function_exists(name, self.cx().extensions()) && !is_cast {
             return Ok(None);
         }
         match resolve::row_field(&self.with_fields_read(row.clone(), Some(name)), name) {
@@ -79,8 +93,8 @@ impl Binder<'_> {
         }
         let name = match routines.first() {
             Some(routine) => routine.name.clone(),
-            None => match function_name(&function.name) {
-                Ok(name) if is_built_in(&name) => name,
+            None => match function_name(&function.name, &self.settings) {
+                Ok(name) if is_built_in(&name, self.cx().extensions()) => name,
                 _ => return self.call_of_no_function(function, env),
             },
         };
@@ -142,7 +156,7 @@ impl Binder<'_> {
         (args, variadic): (Vec<TypedExpr>, bool),
         env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        if resolve::is_set_returning(name) {
+        if resolve::is_set_returning(name, self.cx().extensions()) {
             return self.set_in_select(name, args, env);
         }
         if let ([row], false) = (args.as_slice(), variadic)
@@ -192,7 +206,7 @@ impl Binder<'_> {
     fn call_of_no_function(&self, function: &Function, env: &Environment<'_>) -> Result<TypedExpr> {
         let parts = syntax::ident::name_parts(&function.name)?;
         self.check_schema(&parts)?;
-        if let Some(name) = function_name(&function.name).ok().filter(|name| resolve::is_missing_function(name)) {
+        if let Some(name) = function_name(&function.name, &self.settings).ok().filter(|name| resolve::is_missing_function(name)) {
             return Err(BindError::unsupported(format!("the function {name}")));
         }
         let given = match &function.args {
@@ -265,7 +279,10 @@ impl Binder<'_> {
             args.push(self.expression(array, env)?);
             return Ok(GivenArguments { variadic: true, ..GivenArguments::positional(args) });
         }
-        let positional = self.function_arguments(positional, env)?;
+        let mut positional = self.function_arguments(positional, env)?;
+        // JDBC passes a parameter of type void in the place of an OUT argument.
+        positional
+            .retain(|arg| env.clause == "CALL arguments" || arg.ty.scalar != Scalar::Void || !matches!(arg.expr, Expr::Placeholder(_)));
         let named = self.named_arguments(named, env)?;
         Ok(GivenArguments { positional, named, variadic: false })
     }

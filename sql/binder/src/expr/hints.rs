@@ -45,7 +45,7 @@ impl Binder<'_> {
         if matches!(name, "ctid" | "xmin" | "xmax" | "cmin" | "cmax")
             && env.scope.columns().any(|column| column.name == common::row::TABLE_OID)
         {
-            return BindError::unsupported(format!("the system column {name}"));
+            return BindError::unsupported(format!("the system column {name} in this place"));
         }
         let shown = table.map_or_else(|| format!("\"{name}\""), |table| format!("{table}.{name}"));
         let report = Report::new(SqlState::UNDEFINED_COLUMN, format!("column {shown} does not exist"));

@@ -246,7 +246,14 @@ impl Binder<'_> {
         let same_form = |ty: Scalar| {
             !matches!(
                 ty,
-                Scalar::Numeric | Scalar::Bpchar | Scalar::Interval | Scalar::Float4 | Scalar::Float8 | Scalar::Jsonb | Scalar::Json
+                Scalar::Numeric
+                    | Scalar::Bpchar
+                    | Scalar::Citext
+                    | Scalar::Interval
+                    | Scalar::Float4
+                    | Scalar::Float8
+                    | Scalar::Jsonb
+                    | Scalar::Json
             )
         };
         for item in &items {

@@ -103,7 +103,11 @@ impl Binder<'_> {
         let types: Vec<SqlType> = given.positional.iter().chain(given.named.iter().map(|(_, value)| value)).map(|arg| arg.ty).collect();
         let names: Vec<&str> = given.named.iter().map(|(name, _)| name.as_str()).collect();
         let parts = syntax::ident::name_parts(name)?;
-        let own = if let [name] = parts.as_slice() { Some(name.as_str()) } else { None };
+        let own = match parts.as_slice() {
+            [name] => Some(name.as_str()),
+            [schema, name] if super::call::is_of_extension_in(schema, name, &self.settings) => Some(name.as_str()),
+            _ => None,
+        };
         // A function hides the server's own of the same arguments where the search path has pg_catalog behind its schema.
         let path = &self.settings.search_path;
         let before = &path[..path.iter().position(|schema| schema == "pg_catalog").unwrap_or(0)];
@@ -115,7 +119,7 @@ impl Binder<'_> {
         let (routine, places, spreads) = match resolve::routines::choose(&self.cx(), routines, own, &types, &names, given.variadic) {
             Chosen::Routine { routine, places, spreads } => (routine, places, spreads),
             Chosen::BuiltIn => return Ok(None),
-            Chosen::Nothing if own.is_some_and(resolve::function_exists) => return Ok(None),
+            Chosen::Nothing if own.is_some_and(|name| resolve::function_exists(name, self.cx().extensions())) => return Ok(None),
             Chosen::Nothing => {
                 let hint = "No function matches the given name and argument types. You might need to add explicit type casts.";
                 return Err(Report::new(SqlState::UNDEFINED_FUNCTION, format!("{} does not exist", shown())).with_hint(hint).into());
@@ -285,6 +289,10 @@ impl Binder<'_> {
             return Ok(None);
         };
         let value = self.as_domain(value, routine.result_domain)?;
+        // In a table's definition the declaration counts, not the body.
+        if routine.is_immutable && !self.view.has_relations() && !routines::is_immutable(&value.expr, &self.settings.routines) {
+            return Ok(None);
+        }
         // It does what its body does.
         inside.accesses.take().routines.into_iter().for_each(|routine| self.accesses.borrow_mut().call(routine));
         self.calls_routines.set(self.calls_routines.get() || inside.calls_routines.get());

@@ -217,7 +217,7 @@ impl Binder<'_> {
         };
         let ([value], [column], true) = (left, relation.columns.as_slice(), !is_correlated(&relation.plan)) else { return Ok(None) };
         // The column's own order must be the comparison's.
-        let has_own_order = |side: &TypedExpr| matches!(side.ty.scalar, Scalar::Bpchar | Scalar::Oid);
+        let has_own_order = |side: &TypedExpr| matches!(side.ty.scalar, Scalar::Bpchar | Scalar::Citext | Scalar::Oid);
         if value.collation != column.value.collation || has_own_order(value) != has_own_order(&column.value) {
             return Ok(None);
         }

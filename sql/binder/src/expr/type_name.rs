@@ -7,6 +7,7 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{SCALARS, Scalar, SqlType};
 use common::user_types::UserType;
+use common::user_types::extensions::Extension;
 use functions::context::SessionSettings;
 use sqlparser::ast::{ArrayElemTypeDef, DataType, ObjectName};
 use syntax::built_in_types::{built_in, custom, unknown};
@@ -49,7 +50,10 @@ pub fn named_type(name: &DataType, settings: &SessionSettings) -> Result<NamedTy
                     domain: element.domain().map(|_| Arc::clone(element)),
                     of_elements: false,
                 }),
-                None => Ok(custom(name, modifiers)?.into()),
+                None => Ok(of_extension(&parts, settings)
+                    .or_else(|| of_information_schema(&parts))
+                    .map_or_else(|| custom(name, modifiers), Ok)?
+                    .into()),
             }
         }
         DataType::Array(ArrayElemTypeDef::SquareBracket(element, _) | ArrayElemTypeDef::Qualified(element, _)) => {
@@ -74,7 +78,7 @@ pub fn named_type(name: &DataType, settings: &SessionSettings) -> Result<NamedTy
 /// The type that a user made and a name means; whether it is that of its arrays. A reference in the place of the schema means its object.
 fn found<'s>(name: &[String], settings: &'s SessionSettings) -> Option<(&'s Arc<UserType>, bool)> {
     match name {
-        [single] if SCALARS.iter().any(|row| row.3 == single) => None,
+        [single] if SCALARS.iter().any(|row| row.3 == single && Extension::of_type(row.0).is_none()) => None,
         [single] => settings.types.found_or_array(&settings.search_path, single),
         [schema, single] => match Oid::of_reference(schema) {
             Some(oid) => settings.types.by_either_oid(oid),
@@ -82,6 +86,40 @@ fn found<'s>(name: &[String], settings: &'s SessionSettings) -> Option<(&'s Arc<
         },
         _ => None,
     }
+}
+
+/// For `anyarray` and `anyelement`, a cast to which changes nothing: whether it is the former.
+pub(crate) fn polymorphic(name: &DataType) -> Option<bool> {
+    let DataType::Custom(name, _) = name else { return None };
+    let parts = syntax::ident::name_parts(name).ok()?;
+    let ([name] | [_, name]) = parts.as_slice() else { return None };
+    matches!(name.as_str(), "anyarray" | "anyelement").then(|| name == "anyarray")
+}
+
+/// The domains of the information schema: name, oid, base type and its modifier. The oid of a domain's arrays is the one before its own. Values have the
+/// base type.
+pub const STANDARD_DOMAINS: [(&str, Oid, Scalar, i32); 5] = [
+    ("cardinal_number", Oid(13_221), Scalar::Int4, -1),
+    ("character_data", Oid(13_224), Scalar::Varchar, -1),
+    ("sql_identifier", Oid(13_226), Scalar::Name, -1),
+    ("time_stamp", Oid(13_232), Scalar::Timestamptz, 2),
+    ("yes_or_no", Oid(13_234), Scalar::Varchar, 7),
+];
+
+fn of_information_schema(name: &[String]) -> Option<SqlType> {
+    let [schema, name] = name else { return None };
+    let (.., scalar, typmod) = STANDARD_DOMAINS.into_iter().find(|domain| schema == "information_schema" && domain.0 == name)?;
+    Some(SqlType::with_typmod(scalar, typmod))
+}
+
+/// The type of a created extension that a name means. A bare name finds it whatever the search path is.
+fn of_extension(name: &[String], settings: &SessionSettings) -> Option<SqlType> {
+    let (last, schema) = name.split_last()?;
+    let scalar = SCALARS.iter().find(|row| row.3 == last.strip_prefix('_').unwrap_or(last))?.0;
+    let extension = Extension::of_type(scalar)?;
+    let is_there =
+        schema.last().map_or_else(|| settings.types.schema_of(extension).is_some(), |schema| settings.is_schema_of(schema, extension));
+    is_there.then(|| SqlType { is_array: last.starts_with('_'), ..scalar.into() })
 }
 
 /// The oid of the type that a name means, if a user made it.

@@ -37,8 +37,10 @@ impl Binder<'_> {
         let (trees, variadic) = given_trees(list, function)?;
         let inside = if function.over.is_some() { env.inside("window", true, false) } else { env.inside("aggregate", false, false) };
         let types = trees.iter().map(|tree| Ok(self.expression(tree, &inside)?.ty.without_typmod())).collect::<Result<Vec<SqlType>>>()?;
-        let own = super::call::function_name(&function.name).ok();
-        let is_own = |name: &String| resolve::is_aggregate(name) || resolve::is_window(name) || resolve::function_exists(name);
+        let own = super::call::function_name(&function.name, &self.settings).ok();
+        let is_own = |name: &String| {
+            resolve::is_aggregate(name) || resolve::is_window(name) || resolve::function_exists(name, self.cx().extensions())
+        };
         let has_namesake = !others.is_empty() || own.as_ref().is_some_and(is_own);
         // The server's own come first where they take just the same.
         let mut meant = aggregates.to_vec();

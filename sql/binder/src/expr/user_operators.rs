@@ -26,8 +26,9 @@ impl Binder<'_> {
     /// An operator with its one or two operands.
     pub(crate) fn named_operator(&self, name: &OperatorName, operands: Vec<TypedExpr>) -> Result<TypedExpr> {
         let schema = name.schema.as_deref().map(|schema| self.settings.schema_meant(schema));
-        let with_own = schema.is_none_or(|schema| schema == "pg_catalog");
         let symbol = if name.symbol == "!=" { "<>" } else { &name.symbol };
+        let with_own =
+            schema.is_none_or(|schema| schema == "pg_catalog" || super::call::is_of_extension_in(schema, symbol, &self.settings));
         let made = self.settings.routines.operators(&self.settings.search_path, schema, symbol);
         let types: Vec<SqlType> = operands.iter().map(|operand| operand.ty).collect();
         match choose_operator(&self.cx(), &made, with_own, &types) {

@@ -1,9 +1,11 @@
 //! FROM items.
 
+use crate::context::system_columns;
+use crate::schema::ROW_XMIN;
+use arrow::datatypes::DataType;
 use std::sync::Arc;
 
 use common::composites::{Attribute, RowDefinition, RowType, row_type_oids};
-use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
@@ -24,10 +26,7 @@ use crate::context::relation::{Output, Relation, one_row};
 use crate::context::scope::{Scope, ScopeColumn, ScopeRow, ScopeTable, Source, rename_scope};
 use crate::error::{BindError, Result};
 use crate::query::set_returning::FunctionItem;
-use crate::schema::{CatalogView, ROW_KEY, RelationInfo, RelationKind, TABLE_OID};
-
-/// PostgreSQL's number of the column `tableoid`.
-const TABLE_OID_ATTNUM: i16 = -6;
+use crate::schema::{CatalogView, ROW_KEY, RelationInfo, RelationKind};
 
 impl Binder<'_> {
     /// The FROM clause: its items joined in order. None: one row without columns.
@@ -308,24 +307,6 @@ impl Binder<'_> {
                 merged: false,
             }
         });
-        let table_oid = match info.kind {
-            _ if info.tree.is_some() => Some(Expr::Column(Column::new(Some(alias.clone()), TABLE_OID))),
-            RelationKind::SystemView => Some(Expr::Column(Column::new(Some(alias.clone()), TABLE_OID))),
-            // A row that an outer join makes up has no key, and is of no table.
-            RelationKind::Table => {
-                let is_there = Expr::Column(Column::new(Some(alias.clone()), ROW_KEY)).is_not_null();
-                let oid = resolve::literal(&Datum::Oid(info.oid.0), Scalar::Oid.into()).expr;
-                Some(datafusion::logical_expr::when(is_there, oid).end()?)
-            }
-            _ => None,
-        };
-        let table_oid = table_oid.map(|value| ScopeColumn {
-            name: TABLE_OID.to_owned(),
-            value: TypedExpr::new(value, Scalar::Oid),
-            arrow: SqlType::from(Scalar::Oid).arrow(),
-            origin: Some((info.oid, TABLE_OID_ATTNUM)),
-            merged: false,
-        });
         let primary = info.unique_keys.iter().find(|k| k.is_primary).map(|k| k.attnums.as_slice()).unwrap_or_default();
         let place = |attnum: &i16| info.columns.iter().position(|c| c.attnum == *attnum);
         let table = ScopeTable {
@@ -333,8 +314,10 @@ impl Binder<'_> {
             name: info.name.clone(),
             columns: columns.collect(),
             joined: Vec::new(),
-            beneath: vec![(Column::new(Some(alias.clone()), ROW_KEY), arrow::datatypes::DataType::Binary)],
-            system: table_oid.into_iter().collect(),
+            beneath: [(ROW_KEY, DataType::Binary), (ROW_XMIN, DataType::UInt32)]
+                .map(|(name, ty)| (Column::new(Some(alias.clone()), name), ty))
+                .into(),
+            system: system_columns::of_scan(info, &alias)?,
             primary_key: primary.iter().filter_map(place).collect(),
             row: (info.kind == RelationKind::Table).then_some(ScopeRow {
                 reference: alias,

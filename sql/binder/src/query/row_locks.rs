@@ -2,8 +2,13 @@
 //!
 //! Such a query is carried out before the statement that it stands in ([`BoundLocking`]), wherever it stands: its plan gives the rows in order,
 //! with what tells which row of a table it is; whoever executes it locks them one after the other, until there are as many as LIMIT wants. In
-//! the statement's own plan a scan of [`LockedRows`] stands for the result.
+//! the statement's own plan a scan of [`LockedRows`] stands for the result. One that needs rows of the statement is called by its plan instead.
 
+use common::composites::{RowDefinition, RowType};
+use common::ids::{FIRST_USER_OID, Oid};
+use functions::effects::plan_has_part;
+use functions::resolve::{self, SetReturning};
+use functions::routines::as_call;
 use std::sync::Arc;
 
 use common::sqlstate::SqlState;
@@ -24,7 +29,7 @@ use crate::bound::{BoundLocking, BoundRowLock, LockPolicy, ROW_IDENTITY, RowCoun
 use crate::context::Binder;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
-use crate::context::outer_references::{is_correlated, refers_to};
+use crate::context::outer_references::{referenced, references_of, refers_to};
 use crate::context::relation::{Output, Relation, one_row};
 use crate::context::scope::{Scope, ScopeRow, ScopeTable};
 use crate::error::{BindError, Result};
@@ -94,15 +99,11 @@ impl Binder<'_> {
         self.locked_names.replace(names);
         let mut relation = bound?;
         let [mut offset, mut limit] = self.row_counts(query, &env)?;
-        let is_outer = |count: &Expr| refers_to(count, |_| true);
-        if is_correlated(&relation.plan) || offset.iter().chain(&limit).any(is_outer) {
-            return Err(BindError::unsupported(format!("FOR {first} in a correlated subquery")));
-        }
         if has_ties(query) {
             relation = self.limit_by_number(relation, limit.take(), offset.take(), true)?;
         }
         relation.columns.truncate(relation.columns.len() - ROW_IDENTITY * locks.len());
-        self.place_locked_rows(relation, locks, limit, offset)
+        self.place_locked_rows(relation, locks, [limit, offset], outer)
     }
 
     /// Binds something only to look at it: the locking queries in it are not carried out.
@@ -125,11 +126,11 @@ impl Binder<'_> {
         &self,
         relation: Relation,
         locks: Vec<BoundRowLock>,
-        limit: Option<Expr>,
-        offset: Option<Expr>,
+        [limit, offset]: [Option<Expr>; 2],
+        outer: Option<&Environment<'_>>,
     ) -> Result<Relation> {
         let computed = |count: Expr| -> Result<RowCount> {
-            Ok(match crate::context::needs_plan(&count) {
+            Ok(match crate::context::needs_plan(&count) || refers_to(&count, |_| true) {
                 true => RowCount::Query(self.only_column(one_row(), TypedExpr::new(count, Scalar::Int8))?.plan),
                 false => RowCount::Value(count),
             })
@@ -139,14 +140,19 @@ impl Binder<'_> {
         let fields: Vec<Field> =
             relation.plan.schema().fields().iter().take(count).map(|f| Field::new(f.name(), f.data_type().clone(), true)).collect();
         let schema = Arc::new(Schema::new(fields));
-        let mut locking = self.locking.borrow_mut();
-        let source = Arc::new(LockedRows { number: locking.len(), schema: Arc::clone(&schema) });
+        let number = self.locking.borrow().len();
         let types: Vec<SqlType> = relation.columns.iter().map(|c| c.value.ty).collect();
-        let mut query = BoundLocking { plan: relation.plan, types, locks, limit, offset };
-        if query.plans().any(|plan| self.parts.borrow().iter().any(|part| given_rows::reads(plan, &part.rows))) {
-            return Err(BindError::unsupported("a locking clause in a query that reads a change in WITH, or a volatile WITH query twice,"));
+        let mut query = BoundLocking { plan: relation.plan, types, locks, limit, offset, called_with: None };
+        let references: Vec<Expr> = query.plans().flat_map(|plan| references_of(plan)).collect();
+        let reads_part = query.plans().any(|plan| self.parts.borrow().iter().any(|part| given_rows::reads(plan, &part.rows)));
+        let is_call = |part: &Expr| as_call(part).is_some_and(|call| call.invocation.oid.0 < FIRST_USER_OID.0);
+        if reads_part || !references.is_empty() || query.plans().any(|plan| plan_has_part(plan, is_call)) {
+            let rows = self.called_locking(number, &references, relation.columns, outer);
+            self.locking.borrow_mut().push(BoundLocking { called_with: Some(references), ..query });
+            return rows;
         }
-        locking.push(query);
+        self.locking.borrow_mut().push(query);
+        let source = Arc::new(LockedRows { number, schema: Arc::clone(&schema) });
         let alias = TableReference::bare(self.unique("l"));
         let scan = TableScanBuilder::new(alias.clone(), source).build()?;
         let columns = relation.columns.into_iter().zip(schema.fields()).map(|(output, field)| {
@@ -154,6 +160,34 @@ impl Binder<'_> {
             Output { value: TypedExpr { expr, ..output.value }, ..output }
         });
         Ok(Relation { plan: LogicalPlan::TableScan(scan), columns: columns.collect() })
+    }
+
+    /// The rows of a locking query that is called for each row of the queries around it.
+    fn called_locking(
+        &self,
+        number: usize,
+        references: &[Expr],
+        columns: Vec<Output>,
+        outer: Option<&Environment<'_>>,
+    ) -> Result<Relation> {
+        let typed = |reference: &Expr| {
+            let mut around = std::iter::successors(outer, |env| env.outer).flat_map(|env| env.scope.columns());
+            let column = around.find(|column| column.value.expr.try_as_col() == referenced(reference));
+            let column =
+                column.ok_or_else(|| BindError::unsupported("a locking clause in a subquery that reads a computed outer value"))?;
+            Ok(TypedExpr { expr: reference.clone(), ..column.value.clone() })
+        };
+        let args = references.iter().map(typed).collect::<Result<Vec<_>>>()?;
+        let named: Vec<_> = columns.iter().enumerate().map(|(at, column)| (format!("c{at}"), column.value.ty)).collect();
+        let row: SqlType = Scalar::Row(RowType::intern(RowDefinition::anonymous(named))).into();
+        let call = resolve::routines::call_locking(Oid(u32::try_from(number).unwrap_or(u32::MAX)), args, row);
+        self.calls_routines.set(true);
+        let set = SetReturning { columns: vec![(String::new(), row)], expr: call, of_records: false, as_row: None };
+        let (plan, rows) = self.unnest(one_row(), vec![set], false)?;
+        let fields = super::select::row_outputs(&rows[0].value)?;
+        let outputs =
+            fields.into_iter().zip(columns).map(|(field, own)| Output { value: field.value.collated(own.value.collation), ..own });
+        self.project(plan, outputs.collect())
     }
 
     /// What is locked; answers the columns that tell which rows these are: a [`RowIdentity`] for each lock.

@@ -139,7 +139,7 @@ impl Binder<'_> {
         let routines = self.routines(&item.name)?;
         let name = match routines.first() {
             Some(routine) => routine.name.clone(),
-            None => crate::expr::call::function_name(&item.name)?,
+            None => crate::expr::call::function_name(&item.name, &self.settings)?,
         };
         if name == ROWS_FROM {
             return self.rows_from(item, env);
@@ -177,7 +177,7 @@ impl Binder<'_> {
             "unnest" if args.len() > 1 => {
                 args.into_iter().map(|arg| resolve::set_returning(&cx, &name, vec![arg])).collect::<Result<_, _>>()?
             }
-            _ if resolve::is_set_returning(&name) => vec![resolve::set_returning(&cx, &name, args)?],
+            _ if resolve::is_set_returning(&name, self.cx().extensions()) => vec![resolve::set_returning(&cx, &name, args)?],
             _ => vec![resolve::set_of_one(resolve::call(&cx, &name, args, variadic)?)],
         };
         sets.into_iter().map(|set| as_defined(set, record).map(call)).collect()
@@ -276,7 +276,7 @@ impl Binder<'_> {
     }
 
     /// Unnests lists beside each other, padded with NULLs to the longest; the other columns stay. One output for each column of each set.
-    fn unnest(&self, plan: LogicalPlan, sets: Vec<SetReturning>, keeps_empty: bool) -> Result<(LogicalPlan, Vec<Output>)> {
+    pub(super) fn unnest(&self, plan: LogicalPlan, sets: Vec<SetReturning>, keeps_empty: bool) -> Result<(LogicalPlan, Vec<Output>)> {
         if let ([set], LogicalPlan::EmptyRelation(empty)) = (sets.as_slice(), &plan)
             && let (true, Some(series)) = (empty.produce_one_row, Series::of_set(set))
         {

@@ -142,7 +142,7 @@ fn partition_by(parser: &mut Parser<'_>) -> Parsed<TableAction> {
     parser.expect_token(&Token::RParen)?;
     let splits = if method == Method::Range && takes(parser, &["SPLIT", "AT"]) { bounds(parser)? } else { Vec::new() };
     let options = if parser.parse_keyword(Keyword::WITH) { options(parser)? } else { Vec::new() };
-    Ok(TableAction::PartitionBy { clause: PartitionClause { method, columns, splits }, options })
+    Ok(TableAction::PartitionBy { clause: PartitionClause { method, columns, splits, expressions: Vec::new() }, options })
 }
 
 pub(super) fn plain(operation: AlterTableOperation) -> TableAction {

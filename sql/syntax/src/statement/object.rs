@@ -9,6 +9,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use crate::sequence_options::{self, SequenceOptions};
 use crate::statement::alter_table::{self, AlterTable};
 use crate::statement::alter_type::{self, AttributeChange};
+use crate::statement::extension::ExtensionStatement;
 use crate::statement::role::RoleStatement;
 use crate::statement::statistics::StatisticsStatement;
 use crate::statement::trigger::{self, TriggerStatement};
@@ -93,6 +94,8 @@ pub enum ObjectStatement {
     Role(Box<RoleStatement>),
     /// Of extended statistics.
     Statistics(Box<StatisticsStatement>),
+    /// Of an extension, or of a text search configuration or dictionary.
+    Extension(Box<ExtensionStatement>),
     /// `COMMENT ON TRIGGER … ON …`
     CommentOnTrigger {
         trigger: Ident,

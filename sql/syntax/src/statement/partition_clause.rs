@@ -34,6 +34,15 @@ pub struct PartitionClause {
     pub columns: Vec<String>,
     /// For RANGE: the values at which it is split, a list for each split.
     pub splits: Vec<Vec<SplitValue>>,
+    /// They stand where `columns` has empty names.
+    pub expressions: Vec<Expr>,
+}
+
+impl PartitionClause {
+    /// Whether it can only mean partitions that are tables.
+    pub fn is_declarative(&self) -> bool {
+        self.method == Method::List || !self.expressions.is_empty()
+    }
 }
 
 /// One value of a split.
@@ -69,7 +78,7 @@ pub(crate) fn take(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Opti
         "LIST" => Method::List,
         _ => return Err(cursor.error_before()),
     };
-    let columns = columns(&mut cursor)?;
+    let (columns, expressions) = key_parts(&mut cursor)?;
     let splits = if cursor.peek_is("SPLIT") { splits(&mut cursor)? } else { Vec::new() };
     let end = cursor.at;
     if method != Method::Range && !splits.is_empty() {
@@ -77,7 +86,7 @@ pub(crate) fn take(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Opti
             .with_hint("The number of hash partitions is given by WITH (partitions = n)."));
     }
     tokens.drain(start..end);
-    Ok(Some(PartitionClause { method, columns, splits }))
+    Ok(Some(PartitionClause { method, columns, splits, expressions }))
 }
 
 /// The value of the parameter `partition_by`: `hash (a, b)` or `range (a)`. The columns may be left out.
@@ -89,7 +98,7 @@ pub fn parse_key(text: &str) -> Result<PartitionClause, Report> {
             _ => return Err(cursor.error_before()),
         };
         let columns = if cursor.peek().is_some() { columns(cursor)? } else { Vec::new() };
-        Ok(PartitionClause { method, columns, splits: Vec::new() })
+        Ok(PartitionClause { method, columns, splits: Vec::new(), expressions: Vec::new() })
     })
 }
 
@@ -148,6 +157,25 @@ fn find_clause(tokens: &[TokenWithSpan]) -> Option<usize> {
         previous = Some(at);
     }
     None
+}
+
+/// Names and expressions with commas between them.
+fn key_parts(cursor: &mut Cursor<'_>) -> Result<(Vec<String>, Vec<Expr>), Report> {
+    let start = cursor.at;
+    let tokens = cursor.parenthesised()?;
+    if !tokens.iter().any(|token| token.token == Token::LParen) {
+        cursor.at = start;
+        return Ok((columns(cursor)?, Vec::new()));
+    }
+    let (mut names, mut expressions) = (Vec::new(), Vec::new());
+    for mut part in parse_whole(tokens, cursor.source, |parser| parser.parse_comma_separated(Parser::parse_expr))? {
+        while let Expr::Nested(inner) = part {
+            part = *inner;
+        }
+        names.push(if let Expr::Identifier(name) = &part { crate::ident::ident_name(name) } else { String::new() });
+        expressions.extend(Some(part).filter(|part| !matches!(part, Expr::Identifier(_))));
+    }
+    Ok((names, expressions))
 }
 
 /// Names with commas between them.

@@ -8,7 +8,7 @@ use catalog::objects::ReferentialAction;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use query::row_expression::RowExpression;
-use rpc::worker_api::{FoundRow, LockMode, Precondition};
+use rpc::worker_api::{FoundRow, LockMode};
 use schema::foreign_keys::CompiledKey;
 use schema::isolation::concurrent_change;
 use schema::target_table::TargetTable;
@@ -19,7 +19,7 @@ use super::children::{self, Child, Gone};
 use crate::locks::lock_rows::lock_rows;
 use crate::session::SessionState;
 use crate::write::insert::WRITE_SET_BYTES_MAX;
-use crate::write::update_delete::add_new_row;
+use crate::write::update_delete::{add_new_row, add_removal};
 
 /// Carries out an action for rows that all have the same: all deleted, or all changed. Gives a violation, if that is what comes of it.
 pub(super) async fn carry_out(
@@ -163,9 +163,9 @@ async fn write(
                     unchanged.insert(child.parent);
                     continue;
                 }
-                add_new_row(target, session, child.key, &old, &mut new, &mut writes)?;
+                add_new_row(target, session, child.key, &old, &mut new, &mut writes).await?;
             }
-            _ => target.add_delete(&mut writes, child.key, &old, Precondition::None)?,
+            _ => add_removal(target, session, &child.key, &old, &mut writes).await?,
         }
         if writes.bytes() >= WRITE_SET_BYTES_MAX {
             send(session, target, &mut writes).await?;

@@ -156,7 +156,9 @@ fn moves(target: &TargetTable, event: &RowEvent) -> Result<bool, Report> {
 fn add_gone(key: &Arc<CompiledKey>, event: &RowEvent, add: &mut impl FnMut(&Arc<CompiledKey>, What)) {
     let Some(old) = &event.old else { return };
     let old = key.parent_values(old);
-    let new = event.new.as_ref().map(|new| key.parent_values(new));
+    // For a key to the partition itself a row that moves is deleted.
+    let moved = event.moved_to.as_ref().filter(|_| key.definition.referenced != event.table);
+    let new = event.new.as_ref().or(moved).map(|new| key.parent_values(new));
     if new.as_ref() == Some(&old) || old.iter().any(Datum::is_null) {
         return;
     }

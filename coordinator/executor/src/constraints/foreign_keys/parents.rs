@@ -4,19 +4,20 @@
 //! with one message for each owner; for a row that somebody else is changing it is looked whether it is there at all, before its lock is
 //! waited for: one that somebody is about to insert is not.
 
+use schema::partition_routing::PartitionRouter;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use catalog::objects::{Enforcement, Index, IndexScope};
+use catalog::objects::{Index, IndexScope};
 use common::datum::Datum;
 use common::error::{Report, SqlError};
-use common::ids::{GroupId, PartitionId, RelationId, Timestamp};
+use common::ids::{GroupId, Oid, PartitionId, RelationId, Timestamp};
 use futures::future::try_join_all;
 use rpc::worker_api::{FoundRow, GetRequest, LockMode, LockedRow, PartitionRef, ReadAt, Reading, WaitLimit};
 use schema::foreign_keys::CompiledKey;
 use schema::isolation::concurrent_change;
 use schema::sync_index::table_key;
-use schema::target_table::TargetTable;
+use schema::target_table::{TargetTable, place};
 use txn::coordinator::Coordinator;
 
 use super::ATTEMPTS_MAX;
@@ -43,8 +44,33 @@ pub(super) async fn lock(session: &mut SessionState, key: &CompiledKey, wanted: 
     if wanted.is_empty() {
         return Ok(Vec::new());
     }
-    let target = parent_table(session, key)?;
-    let lookup = Lookup::new(session, key, &target)?;
+    let state = session.state();
+    let names: Vec<String> = key.parent_columns.iter().map(|(_, name)| name.clone()).collect();
+    let named = key.definition.referenced;
+    let Some(router) = state.table(named).and_then(|whole| PartitionRouter::new(&state, &whole, &names)) else {
+        return lock_in(session, key, named, wanted).await;
+    };
+    let mut by_partition: BTreeMap<Oid, Vec<usize>> = BTreeMap::new();
+    for (at, wanted) in wanted.iter().enumerate() {
+        if let Some(partition) = router.find(&wanted.values.iter().cloned().enumerate().collect())? {
+            by_partition.entry(partition).or_default().push(at);
+        }
+    }
+    let mut is_there = vec![false; wanted.len()];
+    for (partition, places) in by_partition {
+        let own: Vec<Wanted> = places.iter().map(|at| wanted[*at].clone()).collect();
+        places.into_iter().zip(lock_in(session, key, partition, &own).await?).for_each(|(at, found)| is_there[at] = found);
+    }
+    Ok(is_there)
+}
+
+/// The same in a table that holds rows.
+async fn lock_in(session: &mut SessionState, key: &CompiledKey, table: Oid, wanted: &[Wanted]) -> Result<Vec<bool>, Report> {
+    let found = session.view().target_table(table, &session.expression_settings())?;
+    let target = found.ok_or_else(|| Report::internal("a referenced table has gone"))?;
+    let referenced = key.referenced_in(&target.table)?;
+    let lookup = Lookup::new(key, &target, &referenced)?;
+    let values = |stored: Vec<Datum>| -> Vec<Datum> { referenced.iter().map(|attnum| stored[place(*attnum)].clone()).collect() };
     let mut rows: Vec<Option<FoundRow>> = vec![None; wanted.len()];
     let mut pending: Vec<usize> = (0..wanted.len()).collect();
     for _ in 0..ATTEMPTS_MAX {
@@ -58,7 +84,7 @@ pub(super) async fn lock(session: &mut SessionState, key: &CompiledKey, wanted: 
         let mut again = Vec::new();
         for ((at, _), found) in there.into_iter().zip(locked) {
             match found {
-                Some(found) if key.canonical(&key.parent_values(&target.decode(&found.row)?))? == wanted[at].canonical => {
+                Some(found) if key.canonical(&values(target.decode(&found.row)?))? == wanted[at].canonical => {
                     rows[at] = Some(found);
                 }
                 // By its own key a row is there or not; an entry may have changed since it was read.
@@ -75,11 +101,6 @@ pub(super) async fn lock(session: &mut SessionState, key: &CompiledKey, wanted: 
         within_snapshot(session, &lookup, wanted, snapshot, &mut rows).await?;
     }
     Ok(rows.into_iter().map(|row| row.is_some()).collect())
-}
-
-fn parent_table(session: &SessionState, key: &CompiledKey) -> Result<std::sync::Arc<TargetTable>, Report> {
-    let found = session.view().target_table(key.definition.referenced, &session.expression_settings())?;
-    found.ok_or_else(|| Report::internal("a referenced table has gone"))
 }
 
 /// A transaction that keeps its snapshot sees what is referenced there: what came later is not there; what went later, or has other keys since, is a
@@ -165,18 +186,22 @@ struct Lookup<'a> {
 }
 
 impl<'a> Lookup<'a> {
-    fn new(session: &SessionState, key: &CompiledKey, target: &'a TargetTable) -> Result<Self, Report> {
-        let definition = &key.definition;
+    fn new(key: &CompiledKey, target: &'a TargetTable, referenced: &[i16]) -> Result<Self, Report> {
         let gone = || Report::internal("what a foreign key rests on has gone");
-        let by_key = |u: &&catalog::objects::UniqueConstraint| u.oid == definition.unique && u.enforced_by == Enforcement::TableKey;
-        let (attnums, index): (Vec<i16>, _) = match target.table.uniques.iter().find(by_key) {
-            Some(_) => (target.table.partitioning.key_columns.clone(), None),
-            None => {
-                let index = session.state().index(definition.unique).ok_or_else(gone)?;
-                (index.columns.iter().map(|c| c.attnum).collect(), Some(index))
-            }
+        let attnums = |index: &Index| -> Vec<i16> { index.columns.iter().map(|column| column.attnum).collect() };
+        // A partition has a key of its own over the same columns.
+        let is_it = |oid: Oid, columns: &[i16]| match target.table.oid == key.definition.referenced {
+            true => oid == key.definition.unique,
+            false => columns.len() == referenced.len() && columns.iter().all(|attnum| referenced.contains(attnum)),
         };
-        let order = attnums.iter().map(|attnum| definition.referenced_columns.iter().position(|a| a == attnum));
+        let key_columns = &target.table.partitioning.key_columns;
+        let (attnums, index) = if target.key_constraint.is_some_and(|oid| is_it(oid, key_columns)) {
+            (key_columns.clone(), None)
+        } else {
+            let index = target.unique_indexes.iter().find(|index| index.predicate.is_none() && is_it(index.oid, &attnums(index)));
+            index.map(|index| (attnums(index), Some(std::sync::Arc::clone(index)))).ok_or_else(gone)?
+        };
+        let order = attnums.iter().map(|attnum| referenced.iter().position(|a| a == attnum));
         Ok(Self { target, order: order.collect::<Option<_>>().ok_or_else(gone)?, index })
     }
 

@@ -1,5 +1,6 @@
 //! Columns, and what their types are made of.
 
+use common::user_types::extensions::Extension;
 use std::sync::Arc;
 
 use catalog::objects::{Generated, Sequence};
@@ -109,7 +110,7 @@ pub(crate) fn data_type(ty: SqlType) -> String {
     match ty.scalar {
         _ if ty.is_array => "ARRAY".to_owned(),
         _ if ty.alias.is_some() => "USER-DEFINED".to_owned(),
-        made if made.is_made() => "USER-DEFINED".to_owned(),
+        made if made.is_made() || Extension::of_type(made).is_some() => "USER-DEFINED".to_owned(),
         Scalar::Bpchar => "character".to_owned(),
         _ => ty.without_typmod().display_name(),
     }

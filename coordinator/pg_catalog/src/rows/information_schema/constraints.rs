@@ -36,7 +36,7 @@ pub(crate) fn table_constraints(reading: &Reading<'_>) -> Vec<Row> {
             row.extend([text(kind), yes_or_no(deferrable), yes_or_no(deferred), yes_or_no(true), nulls]);
             rows.push(row);
         };
-        for unique in &table.uniques {
+        for unique in table.keys() {
             let timing = table.timing_of(unique).unwrap_or_default();
             let kind = if unique.is_primary { "PRIMARY KEY" } else { "UNIQUE" };
             push(&unique.name, kind, timing.is_deferrable, timing.initially_deferred);
@@ -98,7 +98,7 @@ fn references<'a>(reading: &'a Reading<'_>, table: &'a Table) -> impl Iterator<I
 pub(crate) fn key_column_usage(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.catalog.tables() {
-        for unique in &table.uniques {
+        for unique in table.keys() {
             let columns = unique.columns.iter().filter_map(|a| table.column(*a)).zip(1..);
             for (column, place) in columns.filter(|(column, _)| is_open_column(reading, table.oid, column.attnum)) {
                 let mut row = Vec::from(qualified(reading, table, &unique.name));
@@ -127,7 +127,7 @@ pub(crate) fn constraint_column_usage(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.catalog.tables() {
         let checks = table.checks.iter().map(|check| (&check.name, columns_of(table, check)));
-        let uniques = table.uniques.iter().map(|unique| (&unique.name, unique.columns.clone()));
+        let uniques = table.keys().map(|unique| (&unique.name, unique.columns.clone()));
         for (name, columns) in checks.chain(uniques).filter(|_| is_own(reading, table.oid)) {
             for column in columns.iter().filter_map(|a| table.column(*a)) {
                 let mut row = Vec::from(qualified(reading, table, &table.name));
@@ -151,7 +151,7 @@ pub(crate) fn constraint_column_usage(reading: &Reading<'_>) -> Vec<Row> {
 pub(crate) fn constraint_table_usage(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
     for table in reading.catalog.tables() {
-        for unique in table.uniques.iter().filter(|_| is_own(reading, table.oid)) {
+        for unique in table.keys().filter(|_| is_own(reading, table.oid)) {
             let mut row = Vec::from(qualified(reading, table, &table.name));
             row.extend(qualified(reading, table, &unique.name));
             rows.push(row);

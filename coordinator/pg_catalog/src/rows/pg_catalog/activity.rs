@@ -3,7 +3,7 @@
 use catalog::objects::privileges::Members;
 use catalog::objects::roles::READ_ALL_STATS;
 use common::datum::Datum;
-use common::ids::{GroupId, Oid};
+use common::ids::GroupId;
 use common::interval::Interval;
 use executor::cursors::Cursor;
 use executor::session::prepared_statements::PreparedStatement;
@@ -11,17 +11,20 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use rpc::coordinator_api::{ActivityState, SessionInfo};
 use rpc::locks::LockWaiter;
-use schema::built_in::definitions::PG_CATALOG;
-use schema::built_in::lookup::EXTENSIONS;
 use schema::settings::DescribedSetting;
 use types::format_settings::TimeZone;
 
 use super::locks::{all_waits, lock_type, transaction_number};
-use crate::roles::{OWNER_OID, role_oid};
+use crate::roles::role_oid;
 use crate::rows::{FALSE, NULL, Reading, Row, big, oid, text};
 
 pub(crate) fn pg_settings(reading: &Reading<'_>) -> Vec<Row> {
-    let parameters = &reading.system.parameters;
+    settings(reading.system)
+}
+
+/// The same for `pg_show_all_settings`.
+pub(crate) fn settings(system: &crate::context::SystemContext) -> Vec<Row> {
+    let parameters = &system.parameters;
     let row = |known: DescribedSetting| {
         let source = match known.context {
             _ if known.value == known.default => "default",
@@ -50,23 +53,6 @@ pub(crate) fn pg_settings(reading: &Reading<'_>) -> Vec<Row> {
         ]
     };
     parameters.described().map(row).collect()
-}
-
-/// The extensions that are accepted: their functions are there.
-pub(crate) fn pg_available_extensions(_: &Reading<'_>) -> Vec<Row> {
-    let row = |(name, version, comment): &(&str, &str, &str)| vec![text(*name), text(*version), text(*version), text(*comment)];
-    EXTENSIONS.iter().map(row).collect()
-}
-
-/// To tools, the schema `partita` is an extension's: they leave it out of dumps and of what they compare.
-pub(crate) const PARTITA: Oid = Oid(13560);
-
-/// Those that are there without being asked for.
-pub(crate) fn pg_extension(_: &Reading<'_>) -> Vec<Row> {
-    let row = |(extension, name, schema): (u32, &str, Oid)| {
-        vec![Datum::Oid(extension), text(name), oid(OWNER_OID), oid(schema), FALSE, text("1.0"), NULL, NULL]
-    };
-    [(13559, "plpgsql", PG_CATALOG), (PARTITA.0, "partita", Oid(9900))].map(row).into()
 }
 
 /// The cursors of the session.
@@ -152,8 +138,9 @@ fn session_row(reading: &Reading<'_>, session: &SessionInfo, waits: &[(GroupId, 
         _ => (text("Client"), text("ClientRead")),
     };
     let transaction = wait.and_then(|(_, wait)| wait.owner.transaction);
+    let inet = |text| types::value::text_input::parse(text, common::types::Scalar::Inet.into(), &reading.system.settings.format);
     let (address, port) = match session.client_address.rsplit_once(':') {
-        Some((address, port)) => (text(address.trim_matches(['[', ']'])), port.parse().map_or(NULL, Datum::Int4)),
+        Some((address, port)) => (inet(address.trim_matches(['[', ']'])).unwrap_or(NULL), port.parse().map_or(NULL, Datum::Int4)),
         // A Unix socket.
         None => (NULL, Datum::Int4(-1)),
     };

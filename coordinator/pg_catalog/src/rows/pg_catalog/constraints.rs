@@ -1,5 +1,6 @@
 //! Indexes and constraints.
 
+use schema::foreign_keys::same_key;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -37,7 +38,7 @@ fn index_row(system: &SystemContext, index: &ListedIndex<'_>) -> Row {
         Datum::Bool(index.unique),
         Datum::Bool(index.nulls_not_distinct()),
         Datum::Bool(index.is_primary()),
-        FALSE, // indisexclusion
+        Datum::Bool(index.constraint.is_some_and(|constraint| constraint.is_exclusion())),
         Datum::Bool(index.constraint.is_none_or(|unique| index.table.timing_of(unique).is_none())),
         FALSE, // indisclustered
         Datum::Bool(index.ready),
@@ -103,7 +104,13 @@ fn check_row(table: &Table, check: &Check) -> Row {
 }
 
 fn unique_row(table: &Table, unique: &UniqueConstraint) -> Row {
-    let kind = if unique.is_primary { "p" } else { "u" };
+    let kind = if unique.is_primary {
+        "p"
+    } else if unique.is_exclusion() {
+        "x"
+    } else {
+        "u"
+    };
     let keys = int2s(unique.columns.iter().copied());
     let mut row = constraint_row((table.schema, table.oid), (unique.oid, &unique.name, kind), enforcing_index(unique), TRUE, keys, NULL);
     if let Some(timing) = table.timing_of(unique) {
@@ -129,6 +136,14 @@ fn foreign_key_row(state: &CatalogState, table: &Table, key: &ForeignKey) -> Row
     row[4] = Datum::Bool(key.is_deferrable);
     row[5] = Datum::Bool(key.initially_deferred);
     row[6] = Datum::Bool(key.is_validated);
+    let whole = table.partition_bound.as_ref().and_then(|_| state.table(*table.parents.first()?));
+    let inherited = whole.as_deref().and_then(|whole| {
+        let name = same_key(table, &key.name, whole)?;
+        whole.foreign_keys.iter().find(|own| own.name == name)
+    });
+    if let Some(inherited) = inherited {
+        (row[10], row[15], row[16]) = (oid(inherited.oid), FALSE, Datum::Int4(1));
+    }
     row[11] = oid(key.referenced);
     row[12] = text(action(key.on_update));
     row[13] = text(action(key.on_delete));

@@ -17,7 +17,7 @@ use schema::storage_parameters::shown;
 
 use super::{constraints, types};
 use crate::definition_text::TriggerOwner;
-use crate::rows::pg_catalog::activity::PARTITA;
+use crate::rows::pg_catalog::extensions::{self, PARTITA};
 use crate::rows::{Reading, Row, oid, text};
 
 /// Indexes depend on constraints (internally) or on their tables, constraints and defaults on tables, views on what they show, relations on
@@ -82,6 +82,8 @@ pub(crate) fn pg_depend(reading: &Reading<'_>) -> Vec<Row> {
     for ((of, object), on, kind) in types::dependencies(reading) {
         rows.push(row((class(of), object), (class("pg_type"), on, 0), kind));
     }
+    let of_extensions = extensions::dependencies(reading).into_iter();
+    rows.extend(of_extensions.map(|((of, object), (within, on), kind)| row((class(of), object), (class(within), on, 0), kind)));
     rows.extend(of_sequences(reading, relation, namespace));
     rows.extend(of_definitions(reading, class));
     rows.extend(of_columns_and_triggers(reading, class));

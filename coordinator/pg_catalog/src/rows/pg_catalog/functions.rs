@@ -1,7 +1,7 @@
 //! Functions, aggregates, operators and casts.
 
 use common::datum::Datum;
-use schema::built_in::functions::{CASTS, FUNCTIONS, Function, OPERATORS, WELL_FORMED, lines, number};
+use schema::built_in::functions::{CASTS, FUNCTIONS, Function, OF_EXTENSIONS, OPERATORS, WELL_FORMED, lines, number};
 use schema::built_in::lookup::INTERNAL_LANGUAGE;
 
 use super::relations::in_pg_catalog;
@@ -11,7 +11,12 @@ use crate::rows::pg_catalog::routines;
 use crate::rows::{FALSE, NONE, NULL, Reading, Row, count, oid, text};
 
 pub(crate) fn pg_proc(reading: &Reading<'_>) -> Vec<Row> {
-    FUNCTIONS.iter().map(function_row).chain(routines::pg_proc(reading)).collect()
+    let of_extensions = OF_EXTENSIONS.iter().filter_map(|(extension, function)| {
+        let mut row = function_row(function);
+        row[2] = oid(reading.schema_of(Some(*extension))?);
+        Some(row)
+    });
+    FUNCTIONS.iter().map(function_row).chain(of_extensions).chain(routines::pg_proc(reading)).collect()
 }
 
 fn function_row(f: &Function) -> Row {

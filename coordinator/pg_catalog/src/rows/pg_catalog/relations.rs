@@ -7,6 +7,8 @@ use common::composites::row_type_oids;
 use common::datum::Datum;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
+use common::user_types::extensions::Extension;
+use schema::built_in::definitions::INFORMATION_SCHEMA;
 use schema::built_in::definitions::{self, PG_CATALOG};
 use schema::built_in::objects::{self, Listed, ListedIndex};
 use schema::built_in::pg_type;
@@ -33,6 +35,7 @@ const ACCESS_METHODS: &[(Oid, &str, u32, &str)] = &[
     (Oid(2742), "gin", 333, "i"),
     (Oid(4000), "spgist", 334, "i"),
     (Oid(3580), "brin", 335, "i"),
+    (Oid(9899), "bloom", 0, "i"),
 ];
 
 /// The oid of an access method of indexes.
@@ -172,9 +175,9 @@ fn class_row(reading: &Reading<'_>, groups: &ColocationGroups, listed: &Listed<'
         text(listed.name()),
         oid(listed.schema()),
         match listed {
-            Listed::Table(_) | Listed::View(_) => oid(row_type_oids(listed.oid()).0),
+            Listed::Table(_) | Listed::View(_) | Listed::System(_) => oid(row_type_oids(listed.oid()).0),
             Listed::Composite(ty, _) => oid(ty.oid),
-            Listed::Index(_) | Listed::Sequence(_) | Listed::System(_) => NONE,
+            Listed::Index(_) | Listed::Sequence(_) => NONE,
         }, // reltype
         if let Listed::Table(table) = listed { table.of_type.map_or(NONE, oid) } else { NONE }, // reloftype
         oid(owner(reading, listed)),
@@ -325,7 +328,15 @@ fn attributes(reading: &Reading<'_>) -> Vec<Row> {
             Listed::System(relation) => {
                 for (column, attnum) in relation.columns.iter().zip(1..) {
                     let shape = Attribute { not_null: column.not_null, has_default: false, dropped: false, generated: None };
-                    rows.push(attribute(relation.oid, column.name, column.ty, attnum, shape));
+                    let mut row = attribute(relation.oid, column.name, column.ty, attnum, shape);
+                    if let Some(ty) = column.listed_as.and_then(|name| pg_type::all().iter().find(|ty| ty.name == name)) {
+                        row[2] = oid(if column.ty.is_array { ty.array } else { ty.oid });
+                    } else if let Some(domain) =
+                        super::types::standard_domain(column.ty).filter(|_| relation.schema.oid == INFORMATION_SCHEMA)
+                    {
+                        row[2] = oid(domain);
+                    }
+                    rows.push(row);
                 }
             }
         }
@@ -411,7 +422,7 @@ pub(crate) fn pg_description(reading: &Reading<'_>) -> Vec<Row> {
             namespace
         } else if is_type() {
             types
-        } else if is_relation() {
+        } else if comment.attnum != objects::KEY_CONSTRAINT && is_relation() {
             relation
         } else if triggers.contains(&comment.object) {
             trigger
@@ -425,12 +436,16 @@ pub(crate) fn pg_description(reading: &Reading<'_>) -> Vec<Row> {
             class("pg_operator")
         } else if reading.catalog.casts().any(|cast| cast.oid == comment.object) {
             class("pg_cast")
+        } else if reading.catalog.extensions().any(|extension| extension.oid == comment.object) {
+            class("pg_extension")
+        } else if let Some(object) = reading.catalog.search_objects().find(|object| object.oid == comment.object) {
+            class(if object.is_dictionary() { "pg_ts_dict" } else { "pg_ts_config" })
         } else if reading.catalog.statistics().any(|statistics| statistics.oid == comment.object) {
             class("pg_statistic_ext")
         } else {
             constraints.contains(&comment.object).then_some(constraint)?
         };
-        Some(vec![oid(comment.object), oid(of), Datum::Int4(i32::from(comment.attnum)), text(&comment.text)])
+        Some(vec![oid(comment.object), oid(of), Datum::Int4(i32::from(comment.attnum.max(0))), text(&comment.text)])
     });
     there.collect()
 }
@@ -537,8 +552,13 @@ pub(crate) fn pg_indexes(reading: &Reading<'_>) -> Vec<Row> {
     objects::indexes(reading.catalog).map(row).collect()
 }
 
-pub(crate) fn pg_am(_: &Reading<'_>) -> Vec<Row> {
-    ACCESS_METHODS.iter().map(|(method, name, handler, kind)| vec![oid(*method), text(*name), Datum::Oid(*handler), text(*kind)]).collect()
+pub(crate) fn pg_am(reading: &Reading<'_>) -> Vec<Row> {
+    let is_there = |name: &str| reading.system.settings.types.extensions().has(Extension::named(name));
+    ACCESS_METHODS
+        .iter()
+        .filter(|method| is_there(method.1))
+        .map(|(method, name, handler, kind)| vec![oid(*method), text(*name), Datum::Oid(*handler), text(*kind)])
+        .collect()
 }
 
 /// Blocks are not counted: there are none.

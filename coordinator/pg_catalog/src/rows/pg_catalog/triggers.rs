@@ -25,7 +25,7 @@ pub(crate) fn pg_trigger(reading: &Reading<'_>) -> Vec<Row> {
         vec![
             oid(trigger.oid),
             oid(table.oid),
-            NONE, // tgparentid
+            trigger.parent.map_or(NONE, oid),
             text(&trigger.name),
             oid(trigger.function),
             Datum::Int2(kind),

@@ -1,5 +1,8 @@
 //! Types, collations, operator classes, languages.
 
+use binder::expr::type_name::STANDARD_DOMAINS;
+use schema::built_in::definitions::INFORMATION_SCHEMA;
+use schema::built_in::definitions::{self, SystemRelation};
 use std::sync::Arc;
 
 use catalog::objects::privileges::ObjectClass;
@@ -11,7 +14,6 @@ use common::ids::Oid;
 use common::ranges::RangeKind;
 use common::types::{Scalar, SqlType};
 use common::user_types::{UserType, UserTypeKind};
-use schema::built_in::definitions::PG_CATALOG;
 use schema::built_in::lookup::{INTERNAL_LANGUAGE, LANGUAGES, PLPGSQL_LANGUAGE, SQL_LANGUAGE};
 use schema::built_in::{functions, pg_type as list};
 use schema::operator_classes::{self, CLASSES, OperatorClass};
@@ -48,7 +50,43 @@ pub(crate) fn is_known(kind: &str, wanted: u32) -> Option<bool> {
 
 pub(crate) fn pg_type(reading: &Reading<'_>) -> Vec<Row> {
     let users = reading.catalog.all_user_types().chain(reading.catalog.user_types().of_relations());
-    list::all().iter().map(type_row).chain(users.flat_map(|ty| user_type_rows(reading, ty))).collect()
+    let own = list::all().iter().filter_map(|ty| {
+        let mut row = type_row(ty);
+        row[2] = oid(reading.schema_of(ty.extension())?);
+        Some(row)
+    });
+    let own = own.chain(STANDARD_DOMAINS.into_iter().flat_map(standard_domain_rows));
+    own.chain(definitions::all().iter().flat_map(system_row_types)).chain(users.flat_map(|ty| user_type_rows(reading, ty))).collect()
+}
+
+/// A domain of the information schema, and the type of its arrays.
+fn standard_domain_rows((name, own, scalar, typmod): (&'static str, Oid, Scalar, i32)) -> Vec<Row> {
+    let (Some(base), Some(arrays)) = (list::by_oid(scalar.oid()), list::by_oid(scalar.array_oid())) else { return Vec::new() };
+    let array = Oid(own.0 - 1);
+    let mut row = type_row(&list::PgType { oid: own, name, kind: "d", element: Oid(0), array, ..*base });
+    let mut of_array = type_row(&list::PgType { oid: array, element: own, ..*arrays });
+    (row[2], row[25], row[26]) = (oid(INFORMATION_SCHEMA), oid(base.oid), Datum::Int4(typmod));
+    (of_array[1], of_array[2]) = (text(format!("_{name}")), oid(INFORMATION_SCHEMA));
+    vec![row, of_array]
+}
+
+/// The domain of the information schema that its columns of a type have.
+pub(crate) fn standard_domain(ty: SqlType) -> Option<Oid> {
+    let mut domains = STANDARD_DOMAINS.into_iter().filter(|domain| !ty.is_array && domain.2 == ty.scalar);
+    domains.clone().find(|domain| domain.3 == ty.typmod).or_else(|| domains.next()).map(|domain| domain.1)
+}
+
+/// The type of a system relation's rows, and that of their arrays.
+fn system_row_types(relation: &SystemRelation) -> Vec<Row> {
+    let (own, array) = row_type_oids(relation.oid);
+    let (Some(record), Some(records)) = (list::by_oid(Scalar::Record.oid()), list::by_oid(Scalar::Record.array_oid())) else {
+        return Vec::new();
+    };
+    let mut row = type_row(&list::PgType { oid: own, name: relation.name, kind: "c", category: "C", array, ..*record });
+    let mut of_array = type_row(&list::PgType { oid: array, kind: "b", category: "A", element: own, ..*records });
+    (row[2], row[11]) = (oid(relation.schema.oid), oid(relation.oid));
+    (of_array[1], of_array[2]) = (text(format!("_{}", relation.name)), oid(relation.schema.oid));
+    vec![row, of_array]
 }
 
 /// The columns of pg_type, the last of which is typacl.
@@ -258,13 +296,23 @@ pub(crate) fn collations<'a>(reading: &'a Reading<'_>) -> impl Iterator<Item = &
     built_in().iter().map(|collation| collation.definition()).chain(reading.catalog.collations().map(AsRef::as_ref))
 }
 
-pub(crate) fn pg_opclass(_: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_opclass(reading: &Reading<'_>) -> Vec<Row> {
     let row = |class: &OperatorClass| {
         let (method, name) = (oid(access_method(class.method)), text(class.name));
         let (family, ty) = (oid(class.family), oid(class.accepted.oid()));
-        vec![oid(class.oid), method, name, oid(PG_CATALOG), oid(OWNER_OID), family, ty, Datum::Bool(class.is_default), NONE]
+        Some(vec![
+            oid(class.oid),
+            method,
+            name,
+            oid(reading.schema_of(class.extension)?),
+            oid(OWNER_OID),
+            family,
+            ty,
+            Datum::Bool(class.is_default),
+            NONE,
+        ])
     };
-    CLASSES.iter().map(row).collect()
+    CLASSES.iter().filter_map(row).collect()
 }
 
 /// The families of the classes: oid, name.
@@ -331,6 +379,11 @@ const FAMILIES: &[(u32, &str)] = &[
     (3522, "enum_ops"),
     (3523, "enum_ops"),
     (3550, "network_ops"),
+    (3626, "tsvector_ops"),
+    (3655, "tsvector_ops"),
+    (3659, "tsvector_ops"),
+    (3683, "tsquery_ops"),
+    (3702, "tsquery_ops"),
     (3794, "network_ops"),
     (3901, "range_ops"),
     (3903, "range_ops"),
@@ -352,12 +405,16 @@ const FAMILIES: &[(u32, &str)] = &[
     (6194, "record_ops"),
 ];
 
-pub(crate) fn pg_opfamily(_: &Reading<'_>) -> Vec<Row> {
+pub(crate) fn pg_opfamily(reading: &Reading<'_>) -> Vec<Row> {
     let row = |(family, name): &(u32, &str)| {
         let method = CLASSES.iter().find(|class| class.family.0 == *family).map_or("btree", |class| class.method);
         vec![Datum::Oid(*family), oid(access_method(method)), text(*name), in_pg_catalog(), oid(OWNER_OID)]
     };
-    FAMILIES.iter().map(row).collect()
+    let of_extension = |class: &OperatorClass| {
+        let schema = reading.schema_of(Some(class.extension?))?;
+        Some(vec![oid(class.family), oid(access_method(class.method)), text(class.name), oid(schema), oid(OWNER_OID)])
+    };
+    FAMILIES.iter().map(row).chain(CLASSES.iter().filter_map(of_extension)).collect()
 }
 
 pub(crate) fn pg_language(reading: &Reading<'_>) -> Vec<Row> {

@@ -1,0 +1,67 @@
+//! Results of user-defined functions for expressions that no plan computes: checks, generated columns, index entries.
+//!
+//! Such an expression cannot wait for a function. It fails instead and leaves the call behind; the executor runs the function, adds the result, and
+//! evaluates the expression again.
+
+use std::cell::RefCell;
+
+use common::datum::Datum;
+use common::error::Report;
+
+use crate::routines::Invocation;
+
+thread_local! {
+    static CURRENT: RefCell<Option<Answers>> = const { RefCell::new(None) };
+}
+
+/// A function with the arguments of one call.
+pub type Call = (Invocation, Vec<Datum>);
+
+/// The calls of one row.
+#[derive(Default)]
+pub struct Answers {
+    known: Vec<(Call, Datum)>,
+    missing: Option<Call>,
+}
+
+impl Answers {
+    /// Runs `work` with these results.
+    pub fn during<T>(&mut self, work: impl FnOnce() -> T) -> T {
+        /// Also when an interruption unwinds.
+        struct Restore<'a>(&'a mut Answers);
+        impl Drop for Restore<'_> {
+            fn drop(&mut self) {
+                *self.0 = CURRENT.take().unwrap_or_default();
+            }
+        }
+        CURRENT.set(Some(std::mem::take(self)));
+        let _restore = Restore(self);
+        work()
+    }
+
+    /// The call for whose result the work has failed.
+    pub fn take_missing(&mut self) -> Option<Call> {
+        self.missing.take()
+    }
+
+    /// Adds a result.
+    pub fn add(&mut self, call: Call, result: Datum) {
+        self.known.push((call, result));
+    }
+}
+
+/// The results for some rows; `None` outside of [`Answers::during`].
+pub(crate) fn known(invocation: &Invocation, rows: &[Vec<Datum>]) -> Option<Result<Vec<Datum>, Report>> {
+    CURRENT.with_borrow_mut(|answers| {
+        let Answers { known, missing } = answers.as_mut()?;
+        let result = |row: &Vec<Datum>| {
+            // Equal values may differ, as 1.0 and 1.00 do, and NaN must find itself.
+            let is_it = |call: &Call| call.0 == *invocation && format!("{:?}", call.1) == format!("{row:?}");
+            known.iter().find(|(call, _)| is_it(call)).map(|(_, result)| result.clone()).ok_or_else(|| {
+                *missing = Some((invocation.clone(), row.clone()));
+                Report::internal("a function has not run yet")
+            })
+        };
+        Some(rows.iter().map(result).collect())
+    })
+}

@@ -1,0 +1,71 @@
+//! The system columns of a FROM item, which are computed from its hidden columns.
+//!
+//! `xmin` is [`common::row::xmin`], and `ctid` comes from the row's key. `xmax`, `cmin` and `cmax` are 0.
+
+use common::datum::Datum;
+use common::types::{Scalar, SqlType};
+use datafusion::common::{Column, TableReference};
+use datafusion::logical_expr::{Expr, when};
+use functions::resolve;
+use functions::typed_expr::TypedExpr;
+
+use crate::context::scope::ScopeColumn;
+use crate::error::Result;
+use crate::schema::{ROW_KEY, ROW_XMIN, RelationInfo, RelationKind, TABLE_OID};
+
+pub(crate) const XMIN: &str = "xmin";
+pub(crate) const XMAX: &str = "xmax";
+
+/// Their names, types and numbers. `tableoid` is the first.
+const COLUMNS: [(&str, Scalar, i16); 6] = [
+    (TABLE_OID, Scalar::Oid, -6),
+    ("ctid", Scalar::Tid, -1),
+    (XMIN, Scalar::Xid, -2),
+    ("cmin", Scalar::Cid, -3),
+    (XMAX, Scalar::Xid, -4),
+    ("cmax", Scalar::Cid, -5),
+];
+
+/// The `xmin` of the rows of catalogs.
+const FROZEN: u32 = common::row::FIRST_XMIN - 1;
+
+/// Those of a scan under an alias.
+pub(crate) fn of_scan(info: &RelationInfo, alias: &TableReference) -> Result<Vec<ScopeColumn>> {
+    let column = |name: &str| Expr::Column(Column::new(Some(alias.clone()), name));
+    let is_catalog = info.kind == RelationKind::SystemView;
+    if !is_catalog && info.kind != RelationKind::Table && info.tree.is_none() {
+        return Ok(Vec::new());
+    }
+    // A row that an outer join makes up has none of them.
+    let if_there = |value: Expr| when(column(if is_catalog { TABLE_OID } else { ROW_KEY }).is_not_null(), value).end();
+    let number = |value: u32| if_there(resolve::literal(&Datum::Oid(value), Scalar::Oid.into()).expr);
+    let table = if is_catalog || info.tree.is_some() { column(TABLE_OID) } else { number(info.oid.0)? };
+    let (place, version) = if is_catalog {
+        let (values, types) = info.columns.iter().map(|own| (column(&own.name), own.ty)).unzip();
+        (if_there(functions::catalog_place(values, types))?, number(FROZEN)?)
+    } else {
+        (functions::row_place(column(ROW_KEY), table.clone()), column(ROW_XMIN))
+    };
+    let zero = number(0)?;
+    let values = COLUMNS.into_iter().zip([table, place, version, zero.clone(), zero.clone(), zero]);
+    Ok(values
+        .map(|((name, ty, attnum), value)| ScopeColumn { origin: Some((info.oid, attnum)), ..named(name, TypedExpr::new(value, ty)) })
+        .collect())
+}
+
+/// A system column with a value.
+pub(crate) fn named(name: &str, value: TypedExpr) -> ScopeColumn {
+    ScopeColumn { name: name.to_owned(), arrow: value.ty.arrow(), value, origin: None, merged: false }
+}
+
+/// One that is the same for all rows.
+pub(crate) fn constant(name: &str, value: u32) -> ScopeColumn {
+    let ty = COLUMNS.iter().find(|column| column.0 == name).map_or(Scalar::Oid, |column| column.1);
+    named(name, resolve::literal(&Datum::Oid(value), SqlType::from(ty)))
+}
+
+/// Whether a RETURNING list may name a system column. The others are not computed for it.
+pub(crate) fn is_returned(name: &str, items: Option<&[sqlparser::ast::SelectItem]>) -> bool {
+    let is_costly = COLUMNS[1..].iter().any(|column| column.0 == name);
+    !is_costly || items.unwrap_or_default().iter().any(|item| item.to_string().to_lowercase().contains(name))
+}
