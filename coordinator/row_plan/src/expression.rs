@@ -50,7 +50,8 @@ pub(crate) struct Computed {
     schema: SchemaRef,
     parameters: Vec<usize>,
     pub(crate) reads_session: bool,
-    pub(crate) is_volatile: bool,
+    /// How many of its calls are volatile.
+    pub(crate) volatile_calls: usize,
     pub(crate) may_widen: bool,
 }
 
@@ -75,8 +76,16 @@ impl Expression {
         Ok(Self { source: expr.clone(), slots, kind })
     }
 
+    pub(crate) fn volatile_calls(&self) -> usize {
+        if let Kind::Computed(computed) = &self.kind { computed.volatile_calls } else { 0 }
+    }
+
     pub(crate) fn is_volatile(&self) -> bool {
-        matches!(&self.kind, Kind::Computed(computed) if computed.is_volatile)
+        self.volatile_calls() > 0
+    }
+
+    pub(crate) fn as_constant(&self) -> Option<&ScalarValue> {
+        if let Kind::Constant(value) = &self.kind { Some(value) } else { None }
     }
 }
 
@@ -85,7 +94,11 @@ impl Computed {
         let field = |name: String, ty: &_| Arc::new(Field::new(name, Clone::clone(ty), true));
         let mut fields: Vec<FieldRef> = slots.iter().map(|slot| field(slot.to_string(), all.ty(*slot))).collect();
         let schema = Arc::new(Schema::new(fields.clone()));
-        let (reads_session, is_volatile, may_widen) = (reads_session(&expr), expr.is_volatile(), may_widen(&expr));
+        let (reads_session, may_widen, mut volatile_calls) = (reads_session(&expr), may_widen(&expr), 0);
+        expr.apply(|part| {
+            volatile_calls += usize::from(part.is_volatile_node());
+            Ok(TreeNodeRecursion::Continue)
+        })?;
         let mut parameters = Vec::new();
         let as_column = |part: Expr| {
             let (Expr::Placeholder(placeholder), Some(at)) = (&part, parameter_of(&part)) else { return Ok(Transformed::no(part)) };
@@ -98,7 +111,7 @@ impl Computed {
         let expr = expr.transform_up(as_column)?.data;
         let columns = DFSchema::from_unqualified_fields(fields.into(), HashMap::new())?;
         let physical = create_physical_expr(&expr, &columns, props, &PhysicalPlanningContext::default())?;
-        Ok(Self { physical, schema, parameters, reads_session, is_volatile, may_widen })
+        Ok(Self { physical, schema, parameters, reads_session, volatile_calls, may_widen })
     }
 
     /// The expression for one execution.

@@ -145,7 +145,7 @@ impl Run<'_> {
                 self.repeated(&value, count)
             }
             Kind::Computed(computed) => {
-                self.has_effects |= computed.is_volatile && count > 0;
+                self.has_effects |= computed.volatile_calls > 0 && count > 0;
                 if count == 0 || (self.has_effects && self.execution.is_trial) {
                     return Ok(new_null_array(&expression.source.get_type(&self.plan.slots)?, count));
                 }
@@ -201,7 +201,8 @@ impl Run<'_> {
 
     pub(super) fn compute(&mut self, values: &[(Slot, Expression)], rows: Rows<'_>) -> Result<Frame, Stop> {
         let mut frame = rows.frame.clone();
-        if frame.len() == 1 || !values.iter().any(|(_, value)| value.is_volatile()) {
+        // Several volatile calls take turns, row by row.
+        if frame.len() == 1 || values.iter().map(|(_, value)| value.volatile_calls()).sum::<usize>() <= 1 {
             for (slot, value) in values {
                 frame.columns.push((*slot, self.evaluate(value, rows)?));
             }

@@ -1,5 +1,6 @@
 //! The steps that give each row other rows.
 
+use datafusion::common::ScalarValue;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
@@ -135,15 +136,40 @@ impl Run<'_> {
 
     pub(super) fn values(&mut self, stage: &Stage, values: &[Vec<Expression>], slots: &[Slot], rows: Rows<'_>) -> Result<Frame, Stop> {
         let mut frame = self.repeat(stage, rows.frame, values.len())?;
-        let mut cells: Vec<Vec<ArrayRef>> = vec![Vec::with_capacity(values.len()); slots.len()];
-        for (value, at) in values.iter().flat_map(|row| row.iter().zip(0..slots.len())) {
+        let mut whole = Vec::with_capacity(slots.len());
+        let has_one_call = values.iter().flatten().map(Expression::volatile_calls).sum::<usize>() <= values.len();
+        for at in 0..slots.len() {
+            whole.push(self.whole_column(values, at, has_one_call, (rows, &frame))?);
+        }
+        let mut cells: Vec<Vec<ArrayRef>> = vec![Vec::new(); slots.len()];
+        for (value, at) in values.iter().flat_map(|row| row.iter().zip(0..slots.len())).filter(|(_, at)| whole[*at].is_none()) {
             cells[at].push(self.evaluate(value, rows)?);
         }
         let order: Vec<(usize, usize)> = (0..rows.frame.len()).flat_map(|row| (0..values.len()).map(move |at| (at, row))).collect();
-        for (slot, cells) in slots.iter().zip(cells) {
-            frame.columns.push((*slot, interleave(&cells.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>(), &order)?));
+        for ((slot, whole), cells) in slots.iter().zip(whole).zip(cells) {
+            let of_cells = || interleave(&cells.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>(), &order);
+            frame.columns.push((*slot, whole.map_or_else(of_cells, Ok)?));
         }
         Ok(frame)
+    }
+
+    /// A column of VALUES that need not be computed cell by cell: constants, or one expression in all rows, as a default is. `has_one_call`: the rows have
+    /// no more volatile calls than one each.
+    fn whole_column(
+        &mut self,
+        values: &[Vec<Expression>],
+        at: usize,
+        has_one_call: bool,
+        (rows, repeated): (Rows<'_>, &Frame),
+    ) -> Result<Option<ArrayRef>, Stop> {
+        let mut cells = values.iter().map(|row| &row[at]);
+        let Some(first) = cells.clone().next().filter(|_| values.len() > 1 && rows.frame.len() == 1) else { return Ok(None) };
+        let is_plain = |cell: &Expression| cell.as_constant().is_some_and(|value| !value.data_type().is_nested());
+        if cells.clone().all(is_plain) {
+            return Ok(ScalarValue::iter_to_array(cells.filter_map(Expression::as_constant).cloned()).ok());
+        }
+        let is_shared = first.slots.is_empty() && (has_one_call || !first.is_volatile()) && cells.all(|cell| cell.source == first.source);
+        is_shared.then(|| self.evaluate(first, Rows { frame: repeated, seeds: rows.seeds })).transpose()
     }
 
     pub(super) fn given(&mut self, stage: &Stage, name: &TableReference, slots: &[Slot], rows: Rows<'_>) -> Result<Frame, Stop> {
