@@ -44,10 +44,10 @@ pub struct PartitionKey {
     pub strategy: PartitionStrategy,
     /// The columns, by attnum; 0 for the next of `expressions`.
     pub columns: Vec<i16>,
-    #[serde(default)]
-    pub expressions: Vec<super::RowComputation>,
     /// The rows are in partitions. Until there is the first of them a table holds its rows itself, unless it is divided by lists.
     pub is_divided: bool,
+    #[serde(default)]
+    pub expressions: Vec<super::RowComputation>,
 }
 
 /// A column or an expression of a partition key.
