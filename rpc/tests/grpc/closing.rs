@@ -24,14 +24,16 @@ async fn go_away(mut caller: TcpStream, last_processed: u8) {
     _ = copy(&mut caller, &mut sink()).await;
 }
 
-/// Counts the batches of a scan whose first connection is closed. The second one reaches a worker.
-async fn scan_across_a_close(last_processed: u8) -> Answer<usize> {
+/// Counts the batches of a scan whose first connections are closed. The next one reaches a worker.
+async fn scan_across_closes(closes: usize, last_processed: u8) -> Answer<usize> {
     let node = Node::start(Some(Arc::default()), None).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let worker = worker_client(WorkerId(3), &listener.local_addr().unwrap().to_string(), &member());
     let address = node.address.clone();
     let relay = common::tasks::spawn("relay", async move {
-        go_away(listener.accept().await.unwrap().0, last_processed).await;
+        for _ in 0..closes {
+            go_away(listener.accept().await.unwrap().0, last_processed).await;
+        }
         let mut caller = listener.accept().await.unwrap().0;
         _ = copy_bidirectional(&mut caller, &mut TcpStream::connect(address).await.unwrap()).await;
     });
@@ -42,11 +44,14 @@ async fn scan_across_a_close(last_processed: u8) -> Answer<usize> {
 }
 
 #[tokio::test]
-async fn a_request_that_was_not_processed_is_sent_again() {
-    assert_eq!(scan_across_a_close(0).await.unwrap(), 3);
+async fn a_read_is_sent_again_whether_or_not_it_was_processed() {
+    for last_processed in [0, 1] {
+        assert_eq!(scan_across_closes(1, last_processed).await.unwrap(), 3);
+    }
 }
 
 #[tokio::test]
-async fn a_request_that_may_have_been_processed_fails() {
-    assert!(!scan_across_a_close(1).await.unwrap_err().retryable);
+async fn the_last_error_says_whether_the_request_may_have_been_processed() {
+    assert!(scan_across_closes(10, 0).await.unwrap_err().retryable);
+    assert!(!scan_across_closes(10, 1).await.unwrap_err().retryable);
 }

@@ -266,7 +266,7 @@ mod tests {
     #[test]
     fn operators_are_nested_as_they_stand() {
         let json = shown(ExplainFormat::Json);
-        let inner = json.split_once("\"Node Type\": \"Insert\",\n      \"Plans\": [").unwrap().1;
+        let inner = json.split_once("\"Actual Total Time\": 1.250,\n      \"Operation\": \"Insert\",\n      \"Plans\": [").unwrap().1;
         assert!(inner.contains("\"Details\": \"a < 1\",\n          \"Actual Rows\": 3,\n          \"Compute Time\": 0.5,\n"), "{json}");
         assert!(inner.contains("\"Details\": \"table \\\"t\\\"\"") && json.ends_with("\"Execution Time\": 1.250\n  }\n]"), "{json}");
     }
@@ -274,7 +274,7 @@ mod tests {
     #[test]
     fn the_others_have_the_same_form() {
         let yaml = shown(ExplainFormat::Yaml);
-        assert!(yaml.starts_with("- Plan:\n    Node Type: \"Insert\"\n    Plans:\n      - Node Type: \"Filter\""), "{yaml}");
+        assert!(yaml.starts_with("- Plan:\n    Node Type: \"Insert\"\n    Actual Total Time: 1.250\n    Operation: \"Insert\"\n    Plans:\n      - Node Type: \"Filter\""), "{yaml}");
         let xml = shown(ExplainFormat::Xml);
         assert!(xml.contains("          <Details>a &lt; 1</Details>\n"), "{xml}");
     }
