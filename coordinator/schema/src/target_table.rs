@@ -106,7 +106,7 @@ pub struct TargetTable {
     pub is_watched: bool,
     /// Its foreign keys and those to it, if there are any.
     pub foreign_keys: Option<TableKeys>,
-    /// Its checks, generated columns or unique indexes call user-defined functions: see `functions::resolve::answers`.
+    /// Its checks, generated columns or unique indexes call user-defined functions: see `functions::answers`.
     pub calls_routines: bool,
     pub unique_indexes: Vec<Arc<Index>>,
 }
