@@ -1,13 +1,18 @@
 //! Builds a new local index over the rows that are there. Writers that know the index maintain it meanwhile.
 //!
-//! Each row's entry is written under the row's lock (and the entry's, in a unique index), so it follows the newest committed state. It gets
-//! the row's version, which makes the build idempotent. Locks are only tried, and at most one chunk of rows is held at a time: a row that
-//! somebody else has is taken by itself later, so that a build never takes part in a deadlock.
+//! Many rows are read without locks, and their entries are sorted (`sorted_run`): written in order, each page of the index is written once for each run.
+//!
+//! The entries are written in chunks. While the table has had no writer since the run was read, they are written as they are, and a writer that comes waits for
+//! the chunk. Otherwise each row is locked (and its entry, in a unique index) and read again, so the entry follows the newest committed state. Locks are only
+//! tried: a row that somebody else has is taken later, so that a build never takes part in a deadlock. An entry gets its row's version, which makes the
+//! build idempotent.
 //!
 //! The index has the rows as they are when it is complete, and as they are later. A snapshot from before that may see older versions of rows that the
 //! index never had: as in PostgreSQL, such a snapshot must not be read through it.
 
-use std::collections::{BTreeMap, HashMap};
+mod sorted_run;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,15 +21,16 @@ use bytes::Bytes;
 use catalog::objects::IndexScope;
 use common::ids::{CatalogVersion, Oid, RelationId, ShardId, Timestamp, TransactionId};
 use futures::{StreamExt, stream};
-use partition::range::KeyRange;
 use rpc::locks::LockMode;
 use rpc::worker_api::WriteOutcome;
 use storage::{Change, Frame, ReadOutcome, Record, ScanEnd, ScanRange};
 
+use self::sorted_run::{Collector, SortedRun};
 use crate::commit::{Job, STAMP};
 use crate::core::{Core, OwnedPartition};
 use crate::error::{Result, WorkerError};
-use crate::index::entries::{Entry, EntryMaker, table_key};
+use crate::index::entries::{Entry, EntryMaker, stored_key, table_key};
+use crate::locks::writers::{Watch, Writing};
 use crate::locks::{Held, LockKey};
 use crate::read::{after, read};
 
@@ -33,7 +39,9 @@ pub(crate) const OLD_WRITERS_LIMIT: Duration = Duration::from_secs(600);
 /// Between attempts at a row that is locked, and how many there are: ten minutes.
 const LOCKED_PAUSE: Duration = Duration::from_millis(20);
 const LOCKED_ATTEMPTS: u32 = 30_000;
-/// Rows of a chunk, and their bytes. A writer of one of them waits for the chunk.
+/// Rows of a run, whether they have entries or not.
+const RUN_ROWS: u64 = 1 << 22;
+/// Entries of a chunk, and their bytes. A writer of one of their rows waits for the chunk.
 const CHUNK_ROWS: usize = 4_096;
 const CHUNK_BYTES: usize = 1 << 20;
 /// Partitions that are built at once: one is read while the entries of another are written.
@@ -53,16 +61,29 @@ struct Build {
 }
 
 /// The first rows of a range.
-#[derive(Default)]
-struct Chunk {
+struct Scanned {
     rows: u64,
-    /// With the versions of their rows, in the order of their keys.
-    entries: Vec<(Timestamp, Entry)>,
-    /// The keys of rows that somebody else has locked.
-    later: Vec<Bytes>,
+    run: SortedRun,
     /// Where the range goes on, and the transaction whose outcome is needed there.
     next: Option<Bytes>,
     undecided: Option<TransactionId>,
+}
+
+/// What a chunk is made of.
+enum Source {
+    /// The next entries of a run, whose rows were read after the watch began.
+    Run(SortedRun, Watch),
+    /// The keys of rows.
+    Rows(Vec<Bytes>),
+}
+
+/// Entries whose rows are locked.
+#[derive(Default)]
+struct Chunk {
+    /// With the versions of their rows.
+    entries: Vec<(Timestamp, Entry)>,
+    /// The keys of rows that somebody else has.
+    later: Vec<Bytes>,
 }
 
 impl Core {
@@ -88,6 +109,7 @@ impl Core {
                 duplicate => return Ok(duplicate),
             }
         }
+        self.pipeline.sync().await?;
         Ok(Ok(rows))
     }
 }
@@ -96,141 +118,168 @@ impl Build {
     async fn partition(self, partition: OwnedPartition) -> Result<Built> {
         let (mut from, mut rows) = (Some(partition.range.lo.clone()), 0);
         while let Some(lo) = from {
-            let chunk = match self.chunk(&partition, KeyRange { lo, hi: partition.range.hi.clone() }).await? {
-                Ok(chunk) => chunk,
-                Err(duplicate) => return Ok(Err(duplicate)),
-            };
-            if let Some(duplicate) = self.locked_rows(&partition, chunk.later).await? {
+            let (watch, build, own) = (self.core.writers.watch(self.table), self.clone(), partition.clone());
+            let scanned = read(false, move || build.scan(&own, &lo)).await?;
+            let mut later = BTreeSet::new();
+            if let Some(duplicate) = self.write(&partition, Source::Run(scanned.run, watch), &mut later).await? {
                 return Ok(Err(duplicate));
             }
-            (from, rows) = (chunk.next, rows + chunk.rows);
+            if let Some(duplicate) = self.locked_rows(&partition, later).await? {
+                return Ok(Err(duplicate));
+            }
+            if let Some(transaction) = scanned.undecided {
+                self.core.resolve(transaction).await?;
+            }
+            (from, rows) = (scanned.next, rows + scanned.rows);
         }
         Ok(Ok(rows))
     }
 
-    async fn locked_rows(&self, partition: &OwnedPartition, mut later: Vec<Bytes>) -> Result<Option<WriteOutcome>> {
-        for _ in 0..LOCKED_ATTEMPTS {
-            let mut still = Vec::new();
-            for key in later {
-                match self.chunk(partition, KeyRange::point(&key)).await? {
-                    Ok(chunk) if chunk.later.is_empty() && chunk.undecided.is_none() => {}
-                    Ok(_) => still.push(key),
-                    Err(duplicate) => return Ok(Some(duplicate)),
-                }
+    /// Reads the rows from a key on, until a run is full. A row that is inserted meanwhile has a writer that knows the index. Blocks.
+    fn scan(&self, partition: &OwnedPartition, lo: &Bytes) -> Result<Scanned> {
+        let range = ScanRange { relation: self.table, lo, hi: partition.range.hi.as_deref(), reverse: false };
+        let (mut collector, mut rows, mut last, mut made) = (Collector::new(), 0, Vec::new(), Ok(()));
+        let end = self.core.engine.view(partition.shard).scan(range, Timestamp::MAX, None, &mut |key, version, row| {
+            if rows >= RUN_ROWS || !collector.has_room() {
+                return ControlFlow::Break(());
             }
-            if still.is_empty() {
+            made = self.maker.entries(partition.id, key, row).map(|all| all.iter().for_each(|entry| collector.add(version, entry)));
+            rows += 1;
+            key.clone_into(&mut last);
+            if made.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        made?;
+        let next = (end != ScanEnd::Done).then(|| if rows > 0 { after(&last) } else { lo.clone() });
+        let undecided = if let ScanEnd::Undecided(transaction) = end { Some(transaction) } else { None };
+        Ok(Scanned { rows, run: collector.sorted(), next, undecided })
+    }
+
+    async fn locked_rows(&self, partition: &OwnedPartition, mut later: BTreeSet<Bytes>) -> Result<Option<WriteOutcome>> {
+        for _ in 0..LOCKED_ATTEMPTS {
+            if later.is_empty() {
                 return Ok(None);
             }
-            later = still;
             tokio::time::sleep(LOCKED_PAUSE).await;
+            let keys = std::mem::take(&mut later).into_iter().collect();
+            if let Some(duplicate) = self.write(partition, Source::Rows(keys), &mut later).await? {
+                return Ok(Some(duplicate));
+            }
         }
         Err(WorkerError::LockTimeout)
     }
 
-    /// Writes the entries of the first rows of a range, except where a lock is taken.
-    async fn chunk(&self, partition: &OwnedPartition, range: KeyRange) -> Result<std::result::Result<Chunk, WriteOutcome>> {
+    /// Writes all entries of a source, chunk by chunk. Where a lock is taken, the row's key is added to `later`.
+    async fn write(&self, partition: &OwnedPartition, mut source: Source, later: &mut BTreeSet<Bytes>) -> Result<Option<WriteOutcome>> {
         let (core, shard) = (&self.core, partition.shard);
-        let mut held = Held::for_statement(&core.locks, 0);
-        let (state, writing) = core.writers.enter(&core.cache, std::iter::once(self.table), held.owner());
-        drop(state);
-        let (build, partition) = (self.clone(), partition.clone());
-        let (mut chunk, mut held) = read(false, move || Ok((build.gather(&partition, range, &mut held)?, held))).await?;
-        core.refuse_removed(self.table, Timestamp::MAX)?;
-        let (mut comes, mut records) = (HashMap::<Bytes, Bytes>::new(), BTreeMap::<Timestamp, Vec<Change>>::new());
-        for (version, entry) in std::mem::take(&mut chunk.entries) {
-            if entry.unique {
-                let key = table_key(&entry.value)?;
-                if !held.take_free(&LockKey::row(self.maker.storage, entry.key.clone()), LockMode::ForUpdate) {
-                    chunk.later.push(key);
-                    continue;
-                }
-                let existing = match comes.insert(entry.key.clone(), key.clone()) {
-                    Some(other) => Some(other),
-                    None => self.newest(shard, self.maker.storage, &entry.key).await?.map(|value| table_key(&value)).transpose()?,
-                };
-                match existing {
-                    Some(existing) if existing == key => continue,
-                    Some(existing) => return Ok(Err(WriteOutcome::Duplicate { at: (0, 0), constraint: Some(self.maker.oid), existing })),
-                    None => {}
-                }
+        loop {
+            let mut held = Held::for_statement(&core.locks, 0);
+            let watch = if let Source::Run(_, watch) = &source { Some(watch) } else { None };
+            let (writing, is_alone) = core.writers.enter_to_index(&core.cache, self.table, held.owner(), watch);
+            let (build, partition) = (self.clone(), partition.clone());
+            let take = move || Ok((build.chunk(&partition, &mut source, (!is_alone).then_some(&mut held))?, source, held));
+            let (chunk, rest, held) = read(false, take).await?;
+            core.refuse_removed(self.table, Timestamp::MAX)?;
+            later.extend(chunk.later);
+            if let Some(duplicate) = self.put(shard, chunk.entries, held, writing).await? {
+                return Ok(Some(duplicate));
             }
-            records.entry(version).or_default().push(Change {
-                relation: self.maker.storage,
-                key: entry.key,
-                value: Some(entry.value),
-                before: None,
-            });
+            source = match rest {
+                Source::Run(run, _) if run.is_empty() => return Ok(None),
+                Source::Rows(keys) if keys.is_empty() => return Ok(None),
+                rest => rest,
+            };
         }
-        self.put(shard, records, held, writing).await?;
-        if let Some(transaction) = chunk.undecided {
-            core.resolve(transaction).await?;
-        }
-        Ok(Ok(chunk))
     }
 
-    /// Locks the rows, and then reads them as they are. A row that is inserted in between has a writer that knows the index. Blocks.
-    fn gather(&self, partition: &OwnedPartition, range: KeyRange, held: &mut Held) -> Result<Chunk> {
-        let (mut chunk, mut locked, mut range) = (Chunk::default(), Vec::new(), range);
-        if self.has_writers {
-            (chunk.next, chunk.undecided) = self.visit(partition.shard, &range, |key, _, _| {
-                let key = Bytes::copy_from_slice(key);
-                let is_free = held.take_free(&LockKey::row(self.table, key.clone()), LockMode::ForUpdate);
-                if is_free { &mut locked } else { &mut chunk.later }.push(key);
-                Ok(())
-            })?;
-            range.hi = chunk.next.clone().or(range.hi);
-        }
-        let mut locked = locked.into_iter().peekable();
-        let (next, undecided) = self.visit(partition.shard, &range, |key, version, row| {
-            while locked.next_if(|other| **other < *key).is_some() {}
-            if !self.has_writers || locked.peek().is_some_and(|other| **other == *key) {
-                chunk.entries.extend(self.maker.entries(partition.id, key, row)?.into_iter().map(|entry| (version, entry)));
+    /// Takes a chunk of a source, in the order of its keys. Without `held`, nobody can be in the way. Blocks.
+    fn chunk(&self, partition: &OwnedPartition, source: &mut Source, held: Option<&mut Held>) -> Result<Chunk> {
+        let mut chunk = Chunk::default();
+        let Some(held) = held else {
+            if let Source::Run(run, _) = source {
+                chunk.entries = run.take(CHUNK_ROWS, CHUNK_BYTES);
             }
-            chunk.rows += 1;
-            Ok(())
-        })?;
-        if let Some(next) = next {
-            chunk.later.retain(|key| *key < next);
-            (chunk.next, chunk.undecided) = (Some(next), undecided);
+            return Ok(chunk);
+        };
+        let mut is_free = |relation, key: &Bytes| held.take_free(&LockKey::row(relation, key.clone()), LockMode::ForUpdate);
+        match source {
+            Source::Rows(keys) => {
+                let (mut rows, mut bytes) = (0, 0);
+                while rows < CHUNK_ROWS
+                    && bytes < CHUNK_BYTES
+                    && let Some(key) = keys.pop()
+                {
+                    let before = chunk.entries.len();
+                    if !self.has_writers || is_free(self.table, &key) {
+                        self.read_again(partition, key, None, &mut chunk)?;
+                    } else {
+                        chunk.later.push(key);
+                    }
+                    rows += 1;
+                    bytes += chunk.entries[before..].iter().map(|(_, entry)| entry.key.len() + entry.value.len()).sum::<usize>();
+                }
+                chunk.entries.sort_by(|(_, left), (_, right)| left.key.cmp(&right.key));
+            }
+            Source::Run(run, _) if !self.has_writers => chunk.entries = run.take(CHUNK_ROWS, CHUNK_BYTES),
+            Source::Run(run, _) => {
+                for (version, entry) in run.take(CHUNK_ROWS, CHUNK_BYTES) {
+                    let key = entry.value.slice_ref(stored_key(&entry.value)?);
+                    if is_free(self.table, &key) {
+                        self.read_again(partition, key, Some((version, entry)), &mut chunk)?;
+                    } else {
+                        chunk.later.push(key);
+                    }
+                }
+            }
         }
-        chunk.entries.sort_by(|(_, left), (_, right)| left.key.cmp(&right.key));
+        for (_, entry) in chunk.entries.extract_if(.., |(_, entry)| entry.unique && !is_free(self.maker.storage, &entry.key)) {
+            chunk.later.push(table_key(&entry.value)?);
+        }
         Ok(chunk)
     }
 
-    /// Visits the rows of a chunk. Answers [`Chunk::next`] and [`Chunk::undecided`].
-    fn visit(
-        &self,
-        shard: ShardId,
-        range: &KeyRange,
-        mut visit: impl FnMut(&[u8], Timestamp, &[u8]) -> Result<()>,
-    ) -> Result<(Option<Bytes>, Option<TransactionId>)> {
-        let scanned = ScanRange { relation: self.table, lo: &range.lo, hi: range.hi.as_deref(), reverse: false };
-        let (mut rows, mut bytes, mut last, mut visited) = (0, 0, Vec::new(), Ok(()));
-        let end = self.core.engine.view(shard).scan(scanned, Timestamp::MAX, None, &mut |key, version, row| {
-            if rows >= CHUNK_ROWS || bytes >= CHUNK_BYTES {
-                return ControlFlow::Break(());
+    /// Adds the entries of a locked row as it is now. Of one that was read before, only `known`, if it has not changed.
+    fn read_again(&self, partition: &OwnedPartition, key: Bytes, known: Option<(Timestamp, Entry)>, chunk: &mut Chunk) -> Result<()> {
+        match (self.core.engine.view(partition.shard).get(self.table, &key, Timestamp::MAX, None)?, known) {
+            (ReadOutcome::Missing, _) => {}
+            (ReadOutcome::Row { version, .. }, Some(known)) if known.0 == version => chunk.entries.push(known),
+            (ReadOutcome::Row { version, value }, None) => {
+                chunk.entries.extend(self.maker.entries(partition.id, &key, &value)?.into_iter().map(|entry| (version, entry)));
             }
-            (rows, bytes, visited) = (rows + 1, bytes + row.len(), visit(key, version, row));
-            key.clone_into(&mut last);
-            if visited.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-        let next = (end != ScanEnd::Done).then(|| if rows > 0 { after(&last) } else { range.lo.clone() });
-        visited.map(|()| (next, if let ScanEnd::Undecided(transaction) = end { Some(transaction) } else { None }))
+            // A row with many entries is then read once, and not for each of them.
+            (ReadOutcome::Row { .. } | ReadOutcome::Undecided(_), _) => chunk.later.push(key),
+        }
+        Ok(())
     }
 
-    /// Writes entries as of their rows' versions, so that older snapshots find them too. Where a later deletion of the same entry hides one (another row
-    /// had the key), it is written as of now.
-    async fn put(
-        &self,
-        shard: ShardId,
-        records: BTreeMap<Timestamp, Vec<Change>>,
-        held: Held,
-        writing: crate::locks::writers::Writing,
-    ) -> Result<()> {
-        if records.is_empty() {
-            return Ok(());
+    /// Writes entries as of their rows' versions, so that older snapshots find them too; or answers a duplicate. Where a later deletion of the same entry
+    /// hides one (another row had the key), it is written as of now.
+    async fn put(&self, shard: ShardId, entries: Vec<(Timestamp, Entry)>, held: Held, writing: Writing) -> Result<Option<WriteOutcome>> {
+        let (Some((_, first)), Some((_, last))) = (entries.first(), entries.last()) else { return Ok(None) };
+        let range = ScanRange { relation: self.maker.storage, lo: &first.key, hi: Some(&after(&last.key)), reverse: false };
+        // Mostly nothing was ever written among these keys.
+        let may_meet_others = self.is_unique && self.core.engine.view(shard).has_changed(range, Timestamp::MIN, TransactionId(0))?;
+        let (mut records, mut unique) = (BTreeMap::<Timestamp, Vec<Change>>::new(), Vec::new());
+        let mut before: Option<Entry> = None;
+        for (version, entry) in entries {
+            if entry.unique {
+                let existing = match before.replace(entry.clone()).filter(|before| before.key == entry.key) {
+                    Some(before) => Some(before.value),
+                    None if may_meet_others => self.newest(shard, self.maker.storage, &entry.key).await?,
+                    None => None,
+                };
+                match existing.map(|value| table_key(&value)).transpose()? {
+                    Some(existing) if existing == stored_key(&entry.value)? => continue,
+                    Some(existing) => return Ok(Some(WriteOutcome::Duplicate { at: (0, 0), constraint: Some(self.maker.oid), existing })),
+                    None => {}
+                }
+            }
+            let change = Change { relation: self.maker.storage, key: entry.key, value: Some(entry.value), before: None };
+            unique.extend(may_meet_others.then(|| change.clone()));
+            records.entry(version).or_default().push(change);
         }
-        let unique: Vec<Change> = records.values().flatten().filter(|_| self.is_unique).cloned().collect();
+        if records.is_empty() {
+            return Ok(None);
+        }
         let frame: Frame = records.into_iter().map(|(at, changes)| (shard, Record::Write { at, changes })).collect();
         // The locks must outlast the write, also if this is dropped.
         let (core, mut hidden) = (Arc::clone(&self.core), Vec::new());
@@ -243,9 +292,11 @@ impl Build {
                 hidden.push(change);
             }
         }
-        let frame = if hidden.is_empty() { Frame::new() } else { vec![(shard, Record::Write { at: STAMP, changes: hidden })] };
-        self.core.pipeline.submit(Job::stamped(frame).holding(held, writing)).await?;
-        Ok(())
+        if !hidden.is_empty() {
+            let frame = vec![(shard, Record::Write { at: STAMP, changes: hidden })];
+            self.core.pipeline.submit(Job::stamped(frame).holding(held, writing)).await?;
+        }
+        Ok(None)
     }
 
     async fn newest(&self, shard: ShardId, relation: RelationId, key: &[u8]) -> Result<Option<Bytes>> {

@@ -159,6 +159,7 @@ impl Core {
             if fresh.iter().any(is_late) {
                 continue;
             }
+            writing.wait_for_builds(crate::index::build::OLD_WRITERS_LIMIT).await?;
             let partitions: Vec<_> = writes.iter().map(|part| part.partition.id).collect();
             if !self.try_use(owner, &partitions) {
                 drop(writing);

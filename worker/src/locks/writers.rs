@@ -1,12 +1,13 @@
 //! Which writers are at work, and with which catalog state: whoever begins something that every writer must know of (an index) waits for those
-//! that began before.
+//! that began before. An index build also learns here whether anybody has written its table ([`Watch`]).
 //!
 //! Invariant: a writer is entered in the same moment in which it loads its catalog state, so that a barrier set after a state has arrived sees
 //! every writer that works with an older one.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use catalog::client::CatalogCache;
@@ -25,12 +26,34 @@ struct Active {
     relations: Vec<RelationId>,
     /// How many [`Writing`]s stand for it.
     guards: u32,
+    work: Work,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Work {
+    Rows,
+    Entries,
+    /// Entries of rows that are not locked, because nobody was at work on the table. Who comes now waits.
+    UnlockedEntries,
 }
 
 #[derive(Debug, Default)]
 struct Entered {
     next: u64,
     active: BTreeMap<u64, Active>,
+    watches: Vec<(RelationId, Weak<AtomicBool>)>,
+    /// How many of the active write [`Work::UnlockedEntries`].
+    unlocked: usize,
+}
+
+/// Tells whether a relation's rows may have changed since the watch began.
+#[derive(Clone, Debug)]
+pub(crate) struct Watch(Arc<AtomicBool>);
+
+impl Watch {
+    fn has_seen_writers(&self) -> bool {
+        self.0.load(Ordering::SeqCst)
+    }
 }
 
 /// The writers that are at work. A transaction's stay until it ends.
@@ -46,9 +69,17 @@ pub(crate) struct Writing {
     writers: Arc<Writers>,
     number: u64,
     relations: Vec<RelationId>,
+    /// When it entered, somebody wrote [`Work::UnlockedEntries`].
+    may_wait: bool,
 }
 
 impl Writing {
+    /// Waits until no index build counts on its rows staying as they are: for one chunk of that, at most.
+    pub(crate) async fn wait_for_builds(&self, limit: Duration) -> Result<()> {
+        let is_in_the_way = |_, active: &Active| active.work == Work::UnlockedEntries && self.relations.contains(&active.relations[0]);
+        if self.may_wait { Box::pin(self.writers.wait_until_gone(limit, is_in_the_way)).await } else { Ok(()) }
+    }
+
     /// What it writes.
     pub(crate) fn relations(&self) -> &[RelationId] {
         &self.relations
@@ -57,7 +88,7 @@ impl Writing {
     /// One more of the same, which is waited for as this one is.
     pub(crate) fn again(&self) -> Self {
         self.writers.entered.lock().active.entry(self.number).and_modify(|active| active.guards += 1);
-        Self { writers: Arc::clone(&self.writers), number: self.number, relations: self.relations.clone() }
+        Self { writers: Arc::clone(&self.writers), number: self.number, relations: self.relations.clone(), may_wait: self.may_wait }
     }
 
     /// Whether keeping this one makes keeping `later` needless.
@@ -77,12 +108,48 @@ impl Writers {
         let mut relations: Vec<_> = relations.collect();
         relations.dedup();
         let mut entered = self.entered.lock();
+        entered.watches.retain(|(relation, seen)| match seen.upgrade() {
+            Some(seen) if relations.contains(relation) => {
+                seen.store(true, Ordering::SeqCst);
+                false
+            }
+            seen => seen.is_some(),
+        });
         let state = cache.current();
-        let number = entered.next;
+        let writing = self.add(&mut entered, Active { version: state.version(), owner, relations, guards: 1, work: Work::Rows });
+        (state, writing)
+    }
+
+    /// Enters somebody who writes only index entries of a table. Answers true if the watch has seen nobody: writers then wait, and no row needs a lock.
+    pub(crate) fn enter_to_index(
+        self: &Arc<Self>,
+        cache: &CatalogCache,
+        table: RelationId,
+        owner: Owner,
+        watch: Option<&Watch>,
+    ) -> (Writing, bool) {
+        let mut entered = self.entered.lock();
+        let is_alone = watch.is_some_and(|watch| !watch.has_seen_writers());
+        entered.unlocked += usize::from(is_alone);
+        let work = if is_alone { Work::UnlockedEntries } else { Work::Entries };
+        (self.add(&mut entered, Active { version: cache.current().version(), owner, relations: vec![table], guards: 1, work }), is_alone)
+    }
+
+    /// Begins to watch a relation. Those who write it now count as seen.
+    pub(crate) fn watch(&self, relation: RelationId) -> Watch {
+        let mut entered = self.entered.lock();
+        let is_written = entered.active.values().any(|active| active.work == Work::Rows && active.relations.contains(&relation));
+        let seen = Arc::new(AtomicBool::new(is_written));
+        entered.watches.retain(|(_, seen)| seen.strong_count() > 0);
+        entered.watches.push((relation, Arc::downgrade(&seen)));
+        Watch(seen)
+    }
+
+    fn add(self: &Arc<Self>, entered: &mut Entered, active: Active) -> Writing {
+        let (number, relations) = (entered.next, active.relations.clone());
         entered.next += 1;
-        entered.active.insert(number, Active { version: state.version(), owner, relations: relations.clone(), guards: 1 });
-        drop(entered);
-        (state, Writing { writers: Arc::clone(self), number, relations })
+        entered.active.insert(number, active);
+        Writing { writers: Arc::clone(self), number, relations, may_wait: entered.unlocked > 0 }
     }
 
     /// Waits until nobody writes `relation` who entered with a state before `version`.
@@ -148,12 +215,14 @@ impl Writers {
 
 impl Drop for Writing {
     fn drop(&mut self) {
-        if let Entry::Occupied(mut active) = self.writers.entered.lock().active.entry(self.number) {
+        let mut entered = self.writers.entered.lock();
+        if let Entry::Occupied(mut active) = entered.active.entry(self.number) {
             active.get_mut().guards -= 1;
-            if active.get().guards == 0 {
-                active.remove();
+            if active.get().guards == 0 && active.remove().work == Work::UnlockedEntries {
+                entered.unlocked -= 1;
             }
         }
+        drop(entered);
         self.writers.left.notify_waiters();
     }
 }

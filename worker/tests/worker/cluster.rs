@@ -326,7 +326,11 @@ impl Cluster {
     /// Commits one write by itself.
     pub(crate) async fn put(&self, table: &TestTable, id: i64, row: Option<Bytes>, precondition: Precondition) -> CommitResponse {
         let (worker, _) = self.route(table, id);
-        let writes = vec![self.write(table, id, row, precondition)];
+        self.commit(&worker, vec![self.write(table, id, row, precondition)]).await
+    }
+
+    /// Commits writes without a transaction.
+    pub(crate) async fn commit(&self, worker: &Worker, writes: Vec<PartitionWrites>) -> CommitResponse {
         worker
             .commit(CommitRequest {
                 catalog_version: self.version(),

@@ -12,7 +12,7 @@ use futures::TryStreamExt;
 use query::scan::{AccessPath, ScanColumn, ScanPiece, ScanSpec};
 use rpc::worker_api::*;
 
-use crate::cluster::{Cluster, TestTable, entry_key, row, types};
+use crate::cluster::{Cluster, TestTable, entry_key, n_of, row, types};
 
 /// The rows that the index leads to, in its order.
 async fn indexed(cluster: &Cluster, table: &TestTable, index: &Index, at: ReadAt) -> Vec<Bytes> {
@@ -129,6 +129,32 @@ async fn an_index_is_built_while_rows_are_written() {
     }
     let again = cluster.worker(1).build_index(cluster.version(), index.oid).await.unwrap();
     assert_eq!(again, Ok(450));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_row_that_changes_after_it_was_read_gets_no_stale_entry() {
+    const ROWS: i32 = 30_000;
+    let cluster = Arc::new(Cluster::start(1).await);
+    let table = Arc::new(cluster.table(1).await);
+    let mut all = cluster.write(&table, 0, None, Precondition::None);
+    let write = |n: i32| RowWrite { key: table.row_key(n.into()), row: Some(row(n.into(), Some(n), "")), precondition: Precondition::None };
+    all.writes = (0..ROWS).map(write).collect();
+    cluster.commit(&cluster.worker(1), vec![all]).await;
+    let index = cluster.index(&table, true, None).await;
+    let building = {
+        let cluster = Arc::clone(&cluster);
+        common::tasks::spawn("building", async move { cluster.worker(1).build_index(cluster.version(), index.oid).await })
+    };
+    // The last rows, whose entries are written last, hand their values to new rows.
+    for n in (0..ROWS).rev().take_while(|_| !building.is_finished()) {
+        cluster.put(&table, n.into(), None, Precondition::None).await;
+        cluster.insert(&table, (ROWS + n).into(), Some(n)).await;
+    }
+    building.await.unwrap().unwrap().expect("no value was there twice");
+    let rows = cluster.all(table.storage, &cluster.map(table.storage), ReadAt::Newest).await;
+    let mut rows: Vec<(Option<i32>, Bytes)> = rows.into_iter().map(|(key, found)| (n_of(&found.row), key)).collect();
+    rows.sort();
+    assert!(indexed(&cluster, &table, &index, ReadAt::Newest).await.iter().eq(rows.iter().map(|(_, key)| key)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,0 +1,124 @@
+//! The index entries of many rows, in memory and in the order of their keys.
+
+use bytes::Bytes;
+use common::ids::Timestamp;
+use query::memory::{Reservation, batch_bytes};
+
+use crate::index::entries::{Entry, PARTITION_PREFIX};
+
+/// A run takes the memory of so many batches at most: an eighth of the statements' budget.
+const BATCHES_MAX: usize = 32;
+
+/// Where an entry is among the bytes of its run.
+struct Place {
+    /// The beginning of the key within its partition, which decides most comparisons.
+    head: [u64; 2],
+    start: usize,
+    key_len: usize,
+    value_len: u32,
+    is_unique: bool,
+    version: Timestamp,
+}
+
+/// Entries that are being collected.
+pub(super) struct Collector {
+    bytes: Vec<u8>,
+    places: Vec<Place>,
+    memory: Reservation,
+    /// The first batch is always granted.
+    granted: usize,
+}
+
+impl Collector {
+    pub(super) fn new() -> Self {
+        Self { bytes: Vec::new(), places: Vec::new(), memory: Reservation::spillable("an index build"), granted: batch_bytes() }
+    }
+
+    /// Whether the entries of another row may be added.
+    pub(super) fn has_room(&mut self) -> bool {
+        while self.bytes.len() + self.places.len() * size_of::<Place>() >= self.granted {
+            let more = batch_bytes();
+            if self.granted >= BATCHES_MAX * more || self.memory.grow(more).is_err() {
+                return false;
+            }
+            self.granted += more;
+        }
+        true
+    }
+
+    /// Adds an entry of a row of this version.
+    pub(super) fn add(&mut self, version: Timestamp, entry: &Entry) {
+        let (own, mut head) = (entry.key.get(PARTITION_PREFIX..).unwrap_or_default(), [[0; 8]; 2]);
+        head.as_flattened_mut().iter_mut().zip(own).for_each(|(to, byte)| *to = *byte);
+        self.places.push(Place {
+            head: head.map(u64::from_be_bytes),
+            start: self.bytes.len(),
+            key_len: entry.key.len(),
+            value_len: u32::try_from(entry.value.len()).expect("a row is shorter than 4 GiB"),
+            is_unique: entry.unique,
+            version,
+        });
+        self.bytes.extend_from_slice(&entry.key);
+        self.bytes.extend_from_slice(&entry.value);
+    }
+
+    pub(super) fn sorted(mut self) -> SortedRun {
+        let key = |place: &Place| &self.bytes[place.start..place.start + place.key_len];
+        self.places.sort_unstable_by(|left, right| left.head.cmp(&right.head).then_with(|| key(left).cmp(key(right))));
+        SortedRun { bytes: self.bytes, places: self.places.into_iter(), _memory: self.memory }
+    }
+}
+
+/// See the module.
+pub(super) struct SortedRun {
+    bytes: Vec<u8>,
+    places: std::vec::IntoIter<Place>,
+    _memory: Reservation,
+}
+
+impl SortedRun {
+    pub(super) fn is_empty(&self) -> bool {
+        self.places.len() == 0
+    }
+
+    /// Takes the next entries, with the versions of their rows, until they are so many or have so many bytes. They keep none of the run's memory.
+    pub(super) fn take(&mut self, count_max: usize, bytes_max: usize) -> Vec<(Timestamp, Entry)> {
+        let (mut bytes, mut places) = (Vec::new(), Vec::with_capacity(count_max.min(self.places.len())));
+        while places.len() < count_max
+            && bytes.len() < bytes_max
+            && let Some(place) = self.places.next()
+        {
+            bytes.extend_from_slice(&self.bytes[place.start..][..place.key_len + place.value_len as usize]);
+            places.push(place);
+        }
+        let mut bytes = Bytes::from(bytes);
+        let entry = |place: Place| {
+            let key = bytes.split_to(place.key_len);
+            (place.version, Entry { key, value: bytes.split_to(place.value_len as usize), unique: place.is_unique })
+        };
+        places.into_iter().map(entry).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entries_come_in_the_order_of_their_keys() {
+        let long = [7; 16];
+        let mut keys = [&[][..], &[0], &[0, 0], &[1], &long, &[&long[..], &[0]].concat(), &[&long[..], &[1]].concat(), &[255]]
+            .map(|key| Bytes::from([&[9; PARTITION_PREFIX], key].concat()));
+        let mut collector = Collector::new();
+        for key in keys.iter().rev() {
+            collector.add(Timestamp(key.len() as u64), &Entry { key: key.clone(), value: key.slice(1..), unique: false });
+        }
+        let mut run = collector.sorted();
+        let chunks = [run.take(3, usize::MAX), run.take(usize::MAX, 1), run.take(usize::MAX, usize::MAX)];
+        assert!(run.is_empty());
+        assert_eq!(chunks.each_ref().map(Vec::len), [3, 1, 4]);
+        keys.sort();
+        let expected = keys.map(|key| (Timestamp(key.len() as u64), Entry { value: key.slice(1..), key, unique: false }));
+        assert_eq!(chunks.concat(), expected);
+    }
+}
