@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 
 use crate::key_filter::KeyFilter;
 use crate::record::Change;
-use crate::version::Content;
+use crate::version::{Content, compare_keys};
 
 /// What a row takes beside its bytes: the node with its links, and the allocator's rounding.
 const ROW_OVERHEAD: usize = 96;
@@ -73,8 +73,9 @@ impl Place for (RelationId, &[u8], Timestamp) {
     }
 }
 
+#[inline]
 fn order(left: (RelationId, &[u8], Timestamp), right: (RelationId, &[u8], Timestamp)) -> Ordering {
-    left.0.cmp(&right.0).then_with(|| left.1.cmp(right.1)).then_with(|| right.2.cmp(&left.2))
+    left.0.cmp(&right.0).then_with(|| compare_keys(left.1, right.1)).then_with(|| right.2.cmp(&left.2))
 }
 
 macro_rules! ordered_by_place {

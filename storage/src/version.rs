@@ -95,9 +95,31 @@ impl Value for VersionKey {
 }
 
 impl Key for VersionKey {
+    #[inline]
     fn compare(left: &[u8], right: &[u8]) -> Ordering {
         let ((left_key, left_suffix), (right_key, right_suffix)) = (split(left), split(right));
-        left_key.cmp(right_key).then(left_suffix.cmp(&right_suffix))
+        compare_keys(left_key, right_key).then(left_suffix.cmp(&right_suffix))
+    }
+}
+
+/// The order of plain bytes. Keys are short, and searches spend more on calling `memcmp` than on comparing words.
+#[inline]
+pub(crate) fn compare_keys(left: &[u8], right: &[u8]) -> Ordering {
+    let common = left.len().min(right.len());
+    let Some(last) = common.checked_sub(8) else { return left.iter().cmp(right) };
+    let word = |key: &[u8], at: usize| key[at..].first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
+    let mut at = 0;
+    loop {
+        // The last word overlaps bytes that are known to be equal.
+        at = last.min(at);
+        let (own, other) = (word(left, at), word(right, at));
+        if own != other {
+            return own.cmp(&other);
+        }
+        if at == last {
+            return left.len().cmp(&right.len());
+        }
+        at += 8;
     }
 }
 
@@ -169,6 +191,12 @@ mod tests {
             let encode = |(relation, key, at): &(u32, Vec<u8>, u64)| VersionKey::encode(RelationId(*relation), key, Timestamp(*at));
             let expected = (a.0, &a.1, std::cmp::Reverse(a.2)).cmp(&(b.0, &b.1, std::cmp::Reverse(b.2)));
             prop_assert_eq!(VersionKey::compare(&encode(&a), &encode(&b)), expected);
+        }
+
+        #[test]
+        fn keys_compare_as_bytes(shared in proptest::collection::vec(any::<u8>(), 0..30), a in key(), b in key()) {
+            let (a, b) = ([shared.clone(), a].concat(), [shared, b].concat());
+            prop_assert_eq!(compare_keys(&a, &b), a.cmp(&b));
         }
 
         #[test]

@@ -6,7 +6,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use common::ids::{RelationId, ShardId, Timestamp, TransactionId};
 use partition::range::successor;
 use rpc::reads::{Hit, ReadRequest, ReadResponse, ReadSource, Span, SpanEnd};
@@ -20,6 +20,9 @@ use crate::upkeep::activity::Touched;
 
 /// A request that may touch more rows and spans than this is read away from the runtime's threads.
 const INLINE_ROWS: usize = 2_048;
+
+/// The keys and values of a span are copied into buffers that grow up to this size.
+const BUFFER_BYTES_MAX: usize = 16 << 10;
 
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::read`].
@@ -168,13 +171,19 @@ impl Pass<'_> {
         let prefix = if index.is_some() { PARTITION_PREFIX } else { 0 };
         // One row more than may be answered shows that there are too many.
         let mut rows_left = limit.map_or(usize::MAX, |limit| limit as usize).min(self.rows_left + 1);
-        let (bytes_left, mut bytes) = (self.bytes_left, 0);
+        let (bytes_left, mut bytes, mut buffer) = (self.bytes_left, 0, BytesMut::new());
         let end = self.view(shard).scan(range, at, context.own, &mut |key, version, value| {
             let key = key.get(prefix..).unwrap_or_default();
             if rows_left == 0 || last.is_some_and(|last| order.compare(key, last).is_gt()) {
                 return ControlFlow::Break(());
             }
-            let mut both = Bytes::from([key, value].concat());
+            let length = key.len() + value.len();
+            if buffer.capacity() < length {
+                buffer = BytesMut::with_capacity(length + (3 * bytes).min(BUFFER_BYTES_MAX));
+            }
+            buffer.extend_from_slice(key);
+            buffer.extend_from_slice(value);
+            let mut both = buffer.split().freeze();
             (rows_left, bytes) = (rows_left - 1, bytes + both.len());
             hits.push((shard, Hit { key: both.split_to(key.len()), row_key: None, version, value: both }));
             if rows_left == 0 || bytes > bytes_left { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
