@@ -13,11 +13,13 @@ use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
 use types::error::ValueError;
 
 use crate::error::{Result, internal, raise};
+use crate::scalars::{native_of, of_native};
 
 /// The value of a constant; `None` for NULL.
 fn single<T: ArrowPrimitiveType>(scalar: &ScalarValue) -> DataFusionResult<Option<T::Native>> {
-    if scalar.is_null() {
-        return Ok(None);
+    let direct = native_of::<T>(scalar);
+    if direct.is_some() || scalar.is_null() {
+        return Ok(direct);
     }
     let array = scalar.to_array()?;
     let values = array.as_primitive_opt::<T>().ok_or_else(|| internal(format!("a constant is no {:?}", T::DATA_TYPE)))?;
@@ -112,6 +114,9 @@ fn both<A: ArrowPrimitiveType, B: ArrowPrimitiveType, R: ArrowPrimitiveType>(
 }
 
 fn constant<R: ArrowPrimitiveType>(value: R::Native, result: DataType) -> DataFusionResult<ColumnarValue> {
+    if let Some(direct) = of_native(&value, &result) {
+        return Ok(ColumnarValue::Scalar(direct));
+    }
     let array = PrimitiveArray::<R>::from_value(value, 1).with_data_type(result);
     Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&array, 0)?))
 }

@@ -49,13 +49,10 @@ pub fn column_of(value: &Datum, ty: SqlType) -> Result<ArrayRef, RowError> {
 /// The value of a constant, or of a column's first row; NULL if it has none.
 pub fn into_datum(value: ColumnarValue, ty: SqlType) -> Result<Datum> {
     let is_large = has_large_value(&value);
-    let read = move || {
-        let array = value.into_array(1)?;
-        if array.is_empty() {
-            Ok(Datum::Null)
-        } else {
-            cell(&array, 0, ty).map_err(|error| DataFusionError::External(Box::new(error.report())))
-        }
+    let read = move || match value {
+        ColumnarValue::Scalar(scalar) => crate::scalars::datum_of(&scalar, ty),
+        ColumnarValue::Array(array) if array.is_empty() => Ok(Datum::Null),
+        ColumnarValue::Array(array) => cell(&array, 0, ty).map_err(|error| DataFusionError::External(Box::new(error.report()))),
     };
     if is_large { interrupt::detached(read) } else { read() }
 }

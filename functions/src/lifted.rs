@@ -33,6 +33,7 @@ use crate::definition::{Args, Body, Call, Definition, WaitFn};
 use crate::error::{internal, raise, raise_row};
 use crate::large_values::{LARGE_BYTES, has_large_value};
 use crate::routines::Invocation;
+use crate::scalars::{datum_of, plain_scalar};
 use crate::sizes::ResultSize;
 
 /// What a call costs besides its rows, in [`interrupt::ticks`].
@@ -248,10 +249,7 @@ impl LiftedFunction {
         let mut arrays = Vec::new();
         for (i, arg) in args.args.iter().enumerate() {
             match arg {
-                ColumnarValue::Scalar(scalar) => {
-                    let array = scalar.to_array()?;
-                    values[i] = cell(&array, 0, call.arg_types[i]).map_err(raise_row)?;
-                }
+                ColumnarValue::Scalar(scalar) => values[i] = datum_of(scalar, call.arg_types[i])?,
                 ColumnarValue::Array(array) => arrays.push((i, Arc::clone(array))),
             }
         }
@@ -278,6 +276,9 @@ impl LiftedFunction {
         let (row_of_set, result, is_large) = (self.row_of_set(), self.result, size.bytes() >= LARGE_BYTES * rows.max(1));
         // A column is shared by those who use it, and a constant is copied.
         let constant = constant && !(is_large && args.number_rows == 1);
+        if let Some(plain) = results.first().filter(|_| constant && row_of_set.is_none()).and_then(|value| plain_scalar(value, result)) {
+            return Ok(ColumnarValue::Scalar(plain));
+        }
         let column = move || {
             let array: Arc<dyn Array> = match row_of_set {
                 Some(row) => Arc::new(lists_from(row, &results).map_err(raise_row)?),
@@ -422,12 +423,9 @@ impl LiftedFunction {
     }
 
     fn row_values(&self, args: &ScalarFunctionArgs, row: usize) -> DataFusionResult<Vec<Datum>> {
-        let value = |(arg, ty): (&ColumnarValue, &SqlType)| {
-            let value = match arg {
-                ColumnarValue::Array(array) => cell(array, row, *ty),
-                ColumnarValue::Scalar(scalar) => cell(&scalar.to_array()?, 0, *ty),
-            };
-            value.map_err(raise_row)
+        let value = |(arg, ty): (&ColumnarValue, &SqlType)| match arg {
+            ColumnarValue::Array(array) => cell(array, row, *ty).map_err(raise_row),
+            ColumnarValue::Scalar(scalar) => datum_of(scalar, *ty),
         };
         args.args.iter().zip(&self.arg_types).map(value).collect()
     }

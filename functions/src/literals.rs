@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, LazyLock};
 
-use common::columns::cell;
 use common::datum::Datum;
 use common::numeric::Numeric;
 use common::types::{Scalar, SqlType};
@@ -15,10 +14,14 @@ use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, Volatili
 use crate::context::ExprContext;
 use crate::error::{FunctionError, Result};
 use crate::large_values::{column_of, into_scalar};
+use crate::scalars::{datum_of, plain_scalar};
 use crate::typed_expr::{DECIMAL128_DIGITS, DecimalForm, TypedExpr};
 
 /// A constant as DataFusion carries it, in the Arrow form of `ty`; for binding parameters.
 pub fn scalar_value(value: &Datum, ty: SqlType) -> Result<ScalarValue> {
+    if let Some(plain) = plain_scalar(value, ty) {
+        return Ok(plain);
+    }
     let array = column_of(value, ty).map_err(|_| FunctionError::Internal(format!("a value is no {ty}")))?;
     into_scalar(ColumnarValue::Array(array)).map_err(|e| FunctionError::Internal(e.to_string()))
 }
@@ -45,8 +48,7 @@ pub fn constant(expr: &Expr, ty: SqlType) -> Option<Datum> {
 
 /// A scalar of DataFusion as a value.
 pub(crate) fn scalar_datum(value: &ScalarValue, ty: SqlType) -> Option<Datum> {
-    let array = value.to_array().ok()?;
-    cell(&array, 0, ty).ok()
+    datum_of(value, ty).ok()
 }
 
 /// A call of an immutable function on constants as the constant that it answers; any other expression, and a call that fails (it must

@@ -10,14 +10,17 @@
 //! | [`explain`] | plans as text |
 //! | [`memory`] | the memory budget, and spilling |
 //! | [`scan`] | what a scan reads, as plain data, and the trait through which a worker serves it |
+//! | [`direct`] | expressions over few rows, whose parameters and settings come with each evaluation |
 //! | [`row_expression`], [`stored_expression`] | expressions over one row, without a plan; those that the catalog stores for indexes |
 //! | [`context`], [`freshness`], [`read_log`] | a statement's context, how fresh its index reads must be, and what a serializable transaction has read |
+//! | [`system`] | system relations, as both executors read them |
 //! | [`inverted`] | the tokens of GIN indexes |
 //! | [`table_sizes`], [`statistics`] | about how many rows tables have; samples of them, and estimates for operators |
 //! | [`errors`] | DataFusion's errors as reports |
 
 pub mod access;
 pub mod context;
+pub mod direct;
 pub mod distributed;
 pub mod errors;
 pub mod exec;
@@ -32,4 +35,5 @@ pub mod row_expression;
 pub mod scan;
 pub mod statistics;
 pub mod stored_expression;
+pub mod system;
 pub mod table_sizes;

@@ -1,8 +1,8 @@
 //! Expressions over one row, for the paths that build no plan: keys, filters and new values of point statements, CHECK, DEFAULT, ON CONFLICT, RETURNING.
 //!
 //! An expression is compiled once for each prepared statement. A column, a parameter and a constant cost a copy of the value; anything else
-//! is a DataFusion physical expression over a batch of one row that has just the columns it reads. Parameters are columns of that batch as
-//! well, so that nothing is compiled again when they change.
+//! is [`Direct`], or else a DataFusion physical expression over a batch of one row that has just the columns it reads. Parameters are columns of that
+//! batch as well, so that nothing is compiled again when they change.
 
 use std::sync::Arc;
 
@@ -15,11 +15,14 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, TableReference};
 use datafusion::execution::context::ExecutionProps;
-use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
+use datafusion::logical_expr::{ColumnarValue, Expr};
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use functions::context::{CatalogExtension, CatalogLookup, SessionSettings};
 use functions::large_values::{column_of, copied, into_datum};
+use functions::scalars::fixed_scalar;
+
+use crate::direct::{Direct, Inputs};
 
 /// The qualifier of parameters among the columns of the one-row batch.
 const PARAMETERS: &str = "$";
@@ -35,6 +38,7 @@ enum Source {
 enum Compiled {
     Value(Source),
     Constant(Datum),
+    Direct { inputs: Vec<(Source, SqlType)>, expr: Direct },
     Computed { schema: Arc<Schema>, inputs: Vec<(Source, SqlType)>, expr: Arc<dyn PhysicalExpr> },
 }
 
@@ -114,9 +118,14 @@ impl RowExpression {
             fields.push((column.relation.clone(), Arc::new(field)));
         }
         let schema = DFSchema::new_with_metadata(fields, std::collections::HashMap::new()).map_err(|e| crate::errors::report(&e))?;
+        let props = props();
         let physical =
-            create_physical_expr(&expr, &schema, &props(), &PhysicalPlanningContext::default()).map_err(|e| crate::errors::report(&e))?;
-        let expression = Self { compiled: Compiled::Computed { schema: Arc::clone(schema.inner()), inputs, expr: physical }, ty };
+            create_physical_expr(&expr, &schema, &props, &PhysicalPlanningContext::default()).map_err(|e| crate::errors::report(&e))?;
+        let compiled = match Direct::of(physical.as_ref(), schema.inner(), &props) {
+            Some(expr) => Compiled::Direct { inputs, expr },
+            None => Compiled::Computed { schema: Arc::clone(schema.inner()), inputs, expr: physical },
+        };
+        let expression = Self { compiled, ty };
         let is_constant = names.is_empty() && !is_volatile(&expr)?;
         if is_constant {
             let value = expression.evaluate(&[], &[])?;
@@ -134,12 +143,22 @@ impl RowExpression {
     pub fn as_column(&self) -> Option<usize> {
         match &self.compiled {
             Compiled::Value(Source::Row(0, at)) => Some(*at),
-            Compiled::Value(_) | Compiled::Constant(_) | Compiled::Computed { .. } => None,
+            Compiled::Value(_) | Compiled::Constant(_) | Compiled::Direct { .. } | Compiled::Computed { .. } => None,
         }
+    }
+
+    /// Whether [`Self::evaluate_in`] can give it the settings of another statement.
+    pub fn takes_session(&self) -> bool {
+        matches!(self.compiled, Compiled::Direct { .. })
     }
 
     /// The value for these rows and parameters.
     pub fn evaluate(&self, rows: &[&[Datum]], parameters: &[Datum]) -> Result<Datum, Report> {
+        self.evaluate_in(None, rows, parameters)
+    }
+
+    /// The same with the clock, settings and catalog of a statement, for one that [`Self::takes_session`].
+    pub fn evaluate_in(&self, session: Option<&Arc<ConfigOptions>>, rows: &[&[Datum]], parameters: &[Datum]) -> Result<Datum, Report> {
         let value = |source: Source| match source {
             Source::Row(row, at) => &rows[row][at],
             Source::Parameter(at) => &parameters[at],
@@ -147,6 +166,15 @@ impl RowExpression {
         let (schema, inputs, expr) = match &self.compiled {
             Compiled::Value(source) => return Ok(copied(value(*source))),
             Compiled::Constant(constant) => return Ok(copied(constant)),
+            Compiled::Direct { inputs, expr } => {
+                let mut input = |at: usize| {
+                    let (value, ty) = (value(inputs[at].0), inputs[at].1);
+                    let column = || column_of(value, ty).map(ColumnarValue::Array).map_err(|e| crate::errors::raise(e.report()));
+                    fixed_scalar(value, ty).map_or_else(column, |scalar| Ok(ColumnarValue::Scalar(scalar)))
+                };
+                let result = expr.evaluate(&mut Inputs { rows: 1, session, value: &mut input });
+                return result.and_then(|result| into_datum(result, self.ty)).map_err(|e| crate::errors::report(&e));
+            }
             Compiled::Computed { schema, inputs, expr } => (schema, inputs, expr),
         };
         let mut arrays = Vec::with_capacity(inputs.len());

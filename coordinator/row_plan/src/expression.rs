@@ -1,8 +1,9 @@
 //! Expressions that are compiled once and computed over columns.
 //!
-//! Parameters, and the settings and clock of the statement, are put into a copy of the compiled expression when it is computed.
+//! Parameters, and the settings and clock of the statement, are given to a [`Direct`] expression, and put into a copy of any other.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
@@ -13,10 +14,11 @@ use datafusion::common::{Column, DFSchema, ScalarValue};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::context::ExecutionProps;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
-use datafusion::logical_expr::{Expr, Volatility};
+use datafusion::logical_expr::{ColumnarValue, Expr, Volatility};
 use datafusion::physical_expr::expressions::{self, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr, create_physical_expr};
 use functions::effects::has_part;
+use query::direct::{Direct, Inputs};
 use query::memory::batch_sizes::fixed_width;
 use query::optimizer::short_circuit;
 use query::optimizer::simplify::computed;
@@ -46,6 +48,7 @@ pub(crate) enum Kind {
 pub(crate) struct Computed {
     /// Over the slots, and behind them the parameters.
     physical: Arc<dyn PhysicalExpr>,
+    direct: Option<Direct>,
     /// Of the slots.
     schema: SchemaRef,
     parameters: Vec<usize>,
@@ -111,11 +114,33 @@ impl Computed {
         let expr = expr.transform_up(as_column)?.data;
         let columns = DFSchema::from_unqualified_fields(fields.into(), HashMap::new())?;
         let physical = create_physical_expr(&expr, &columns, props, &PhysicalPlanningContext::default())?;
-        Ok(Self { physical, schema, parameters, reads_session, volatile_calls, may_widen })
+        let direct = Direct::of(physical.as_ref(), columns.inner(), props);
+        Ok(Self { physical, direct, schema, parameters, reads_session, volatile_calls, may_widen })
+    }
+
+    /// Its value for some rows of the columns of its slots.
+    pub(crate) fn evaluate(
+        &self,
+        columns: &[ArrayRef],
+        rows: Range<usize>,
+        mut parameter: impl FnMut(usize) -> Result<ScalarValue>,
+        session: Option<&Arc<ConfigOptions>>,
+    ) -> Result<ColumnarValue> {
+        let part = |column: &ArrayRef| if column.len() == rows.len() { Arc::clone(column) } else { column.slice(rows.start, rows.len()) };
+        let Some(direct) = self.direct.as_ref().filter(|_| session.is_some() || !self.reads_session) else {
+            let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
+            let batch = RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns.iter().map(part).collect(), &options)?;
+            return self.bound(parameter, session)?.evaluate(&batch);
+        };
+        let mut value = |at: usize| match columns.get(at) {
+            Some(column) => Ok(ColumnarValue::Array(part(column))),
+            None => parameter(self.parameters[at - columns.len()]).map(ColumnarValue::Scalar),
+        };
+        direct.evaluate(&mut Inputs { rows: rows.len(), session, value: &mut value })
     }
 
     /// The expression for one execution.
-    pub(crate) fn bound(
+    fn bound(
         &self,
         mut parameter: impl FnMut(usize) -> Result<ScalarValue>,
         session: Option<&Arc<ConfigOptions>>,
@@ -145,11 +170,6 @@ impl Computed {
             ))))
         };
         Ok(Arc::clone(&self.physical).transform_up(bind)?.data)
-    }
-
-    /// The columns of its slots as what it is computed over.
-    pub(crate) fn batch(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
-        Ok(RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &RecordBatchOptions::new().with_row_count(Some(rows)))?)
     }
 }
 

@@ -1,14 +1,14 @@
-//! The expressions of point statements: compiled with the statement where they depend on nothing else, and for each execution where they read the clock
-//! or the session.
+//! The expressions of point statements: compiled with the statement, except for some that read the clock or the session.
 
 use std::sync::{Arc, OnceLock};
 
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
+use datafusion::common::config::ConfigOptions;
 use datafusion::logical_expr::{Expr, Volatility};
 use functions::context::{CatalogLookup, SessionSettings};
-use query::row_expression::RowExpression;
+use query::row_expression::{RowExpression, execution_props};
 use schema::schema_view::SchemaView;
 
 use crate::session::SessionState;
@@ -17,7 +17,9 @@ use crate::volatility::{is_at_most, is_immutable};
 /// An expression over the row `t` and the parameters.
 pub(crate) enum PointExpression {
     Compiled(RowExpression),
-    /// It reads the clock or the session.
+    /// It reads the clock or the session, which it is given.
+    Stable(RowExpression),
+    /// The same in a form that must be compiled for each execution.
     Here {
         expr: Expr,
         ty: SqlType,
@@ -31,15 +33,21 @@ pub(crate) struct Here<'a> {
     session: &'a SessionState,
     view: &'a SchemaView,
     context: OnceLock<(SessionSettings, Arc<dyn CatalogLookup>)>,
+    config: OnceLock<Option<Arc<ConfigOptions>>>,
 }
 
 impl<'a> Here<'a> {
     pub(crate) fn new(session: &'a SessionState, view: &'a SchemaView) -> Self {
-        Self { session, view, context: OnceLock::new() }
+        Self { session, view, context: OnceLock::new(), config: OnceLock::new() }
     }
 
     fn context(&self) -> &(SessionSettings, Arc<dyn CatalogLookup>) {
         self.context.get_or_init(|| (self.session.expression_settings(), self.session.catalog_lookup(self.view)))
+    }
+
+    fn config(&self) -> Option<&Arc<ConfigOptions>> {
+        let (settings, lookup) = self.context();
+        self.config.get_or_init(|| execution_props(settings, Some(Arc::clone(lookup))).config_options).as_ref()
     }
 }
 
@@ -55,8 +63,12 @@ impl PointExpression {
         if !is_at_most(expr, Volatility::Stable) {
             return Ok(None);
         }
+        let compiled = RowExpression::compile(expr, &[("t", row)], parameters, ty, settings);
         if is_immutable(expr) {
-            return RowExpression::compile(expr, &[("t", row)], parameters, ty, settings).map(|e| Some(Self::Compiled(e)));
+            return compiled.map(|e| Some(Self::Compiled(e)));
+        }
+        if let Some(compiled) = compiled.ok().filter(RowExpression::takes_session) {
+            return Ok(Some(Self::Stable(compiled)));
         }
         Ok(Some(Self::Here { expr: expr.clone(), ty, row: row.into(), parameters: parameters.into() }))
     }
@@ -65,6 +77,7 @@ impl PointExpression {
     pub(crate) fn evaluate(&self, here: &Here<'_>, rows: &[&[Datum]], values: &[Datum]) -> Result<Datum, Report> {
         match self {
             Self::Compiled(expression) => expression.evaluate(rows, values),
+            Self::Stable(expression) => expression.evaluate_in(here.config(), rows, values),
             Self::Here { expr, ty, row, parameters } => {
                 let (settings, lookup) = here.context();
                 RowExpression::compile_here(expr, &[("t", row)], parameters, *ty, settings, Arc::clone(lookup))?.evaluate(rows, values)

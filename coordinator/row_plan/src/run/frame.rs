@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, UInt32Array, new_empty_array, new_null_array};
 use arrow::compute::{concat, take};
+use common::columns::cell;
+use common::datum::Datum;
 use common::error::SqlError;
+use common::types::SqlType;
 use datafusion::common::ScalarValue;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ColumnarValue, ExprSchemable};
-use functions::large_values::column_of;
+use functions::large_values::{column_of, into_datum};
 use functions::resolve::scalar_value;
 use query::errors::raise;
 use query::memory::batch_sizes::{column_bytes, fixed_width};
@@ -157,12 +160,11 @@ impl Run<'_> {
 
     fn computed(&mut self, computed: &Computed, columns: Vec<ArrayRef>, count: usize) -> Result<ArrayRef, Stop> {
         let session = self.execution.session.as_ref();
-        let (physical, batch) = (computed.bound(|at| self.scalar(at), session)?, computed.batch(columns, count)?);
         let at_once = if computed.may_widen { WIDENING_ROWS } else { count };
         let mut parts = Vec::new();
         for from in (0..count).step_by(at_once) {
             let length = at_once.min(count - from);
-            let value = if length == count { physical.evaluate(&batch)? } else { physical.evaluate(&batch.slice(from, length))? };
+            let value = computed.evaluate(&columns, from..from + length, |at| self.scalar(at), session)?;
             let part = match value {
                 ColumnarValue::Scalar(value) => self.repeated(&value, length)?,
                 ColumnarValue::Array(part) if part.len() == length => part,
@@ -185,6 +187,17 @@ impl Run<'_> {
     pub(super) fn evaluate_once(&mut self, expression: &Expression) -> Result<ArrayRef, Stop> {
         let unit = Frame::unit(1);
         self.evaluate(expression, Rows { frame: &unit, seeds: &unit })
+    }
+
+    /// The same as a value of a type.
+    pub(super) fn value_once(&mut self, expression: &Expression, ty: SqlType) -> Result<Datum, Stop> {
+        let session = self.execution.session.as_ref();
+        match &expression.kind {
+            Kind::Computed(computed) if computed.volatile_calls == 0 => {
+                Ok(into_datum(computed.evaluate(&[], 0..1, |at| self.scalar(at), session)?, ty)?)
+            }
+            _ => Ok(cell(&self.evaluate_once(expression)?, 0, ty)?),
+        }
     }
 
     /// The rows for which a condition holds.
@@ -224,7 +237,7 @@ impl Run<'_> {
 }
 
 impl<'a> Run<'a> {
-    pub(super) fn parameter(&self, at: usize) -> Result<(&'a common::datum::Datum, common::types::SqlType), DataFusionError> {
+    pub(super) fn parameter(&self, at: usize) -> Result<(&'a Datum, SqlType), DataFusionError> {
         let execution = self.execution;
         let found = execution.parameters.get(at).zip(execution.types.get(at).copied());
         found.ok_or_else(|| raise(common::error::Report::unsupported("a row plan without the values of its parameters")))

@@ -145,7 +145,7 @@ impl<'a> Run<'a> {
             values.push(match operand {
                 Operand::Constant(value) => Cow::Borrowed(value),
                 Operand::Parameter(at) => Cow::Borrowed(self.parameter(*at)?.0),
-                Operand::Computed(value, ty) if value.slots.is_empty() => Cow::Owned(cell(&self.evaluate_once(value)?, 0, *ty)?),
+                Operand::Computed(value, ty) if value.slots.is_empty() => Cow::Owned(self.value_once(value, *ty)?),
                 Operand::Computed(value, ty) => {
                     columns.push((at, self.evaluate(value, rows)?, *ty));
                     Cow::Owned(Datum::Null)
