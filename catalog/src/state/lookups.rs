@@ -25,6 +25,26 @@ impl Table {
 }
 
 impl CatalogState {
+    /// As [`Self::table`], borrowed.
+    pub fn table_ref(&self, oid: Oid) -> Option<&Table> {
+        self.contents().tables.get(&oid).map(AsRef::as_ref)
+    }
+
+    /// As [`Self::index`], borrowed.
+    pub fn index_ref(&self, oid: Oid) -> Option<&Index> {
+        self.contents().indexes.get(&oid).map(AsRef::as_ref)
+    }
+
+    /// As [`Self::view`], borrowed.
+    pub fn view_ref(&self, oid: Oid) -> Option<&View> {
+        self.contents().views.get(&oid).map(AsRef::as_ref)
+    }
+
+    /// As [`Self::sequence`], borrowed.
+    pub fn sequence_ref(&self, oid: Oid) -> Option<&Sequence> {
+        self.contents().sequences.get(&oid).map(AsRef::as_ref)
+    }
+
     /// The tables of a schema.
     pub fn tables_in(&self, schema: Oid) -> impl Iterator<Item = &Arc<Table>> {
         self.contents().tables.find(Term::within(schema))

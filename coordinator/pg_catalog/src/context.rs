@@ -19,6 +19,7 @@ use executor::session::SessionState;
 use executor::session::prepared_statements::PreparedStatements;
 use functions::context::SessionSettings;
 use query::context::StatementContext;
+use query::system::SystemRows;
 use rpc::locks::LockWait;
 use schema::built_in::{definitions, lookup, objects};
 use schema::names;
@@ -66,6 +67,8 @@ pub(crate) struct SystemContext {
     pub(super) prepared: PreparedStatements,
     /// What was asked of the workers before the statement's plan, for functions such as `pg_relation_size`.
     pub(super) sizes: OnceLock<Sizes>,
+    /// The system relations whose rows the statement has computed.
+    pub(super) computed: parking_lot::Mutex<Vec<(Oid, Arc<SystemRows>)>>,
     /// What the session notifies.
     pub(super) notifications: Arc<Pending>,
     /// The session's advisory locks, and how it waits for more of them.
@@ -98,6 +101,7 @@ impl SystemContext {
             cursors: Arc::clone(&session.cursors),
             prepared: session.prepared.clone(),
             sizes: OnceLock::new(),
+            computed: parking_lot::Mutex::default(),
             notifications: Arc::clone(&session.notifications),
             locks: Some(Arc::clone(&session.locks)),
             wait: session.lock_wait(),
@@ -134,6 +138,7 @@ impl SystemContext {
             cursors: Arc::default(),
             prepared: PreparedStatements::default(),
             sizes: OnceLock::new(),
+            computed: parking_lot::Mutex::default(),
             notifications: Arc::default(),
             locks: None,
             wait: LockWait::FOREVER,

@@ -46,7 +46,7 @@ impl SystemCatalog for PgCatalog {
             view: None,
             tree: None,
             is_divided: false,
-            source: provider_as_source(Arc::new(provider::SystemView::new(relation))),
+            source: provider_as_source(Arc::new(provider::table(relation))),
         })
     }
 

@@ -12,7 +12,7 @@
 //!
 //! Invariants:
 //!
-//! - Rows are computed when a scan is planned, from the statement's own catalog state. Those that follow from it alone are kept in memory for later statements.
+//! - Rows are computed when they are read, from the statement's own catalog state. Those that follow from it alone are kept in memory for later statements.
 //! - A relation without a row function is empty, because no object of its kind exists here.
 //! - Built-in objects have PostgreSQL's oids.
 

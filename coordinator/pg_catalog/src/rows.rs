@@ -6,16 +6,17 @@ pub(crate) mod information_schema;
 pub(crate) mod partita;
 pub(crate) mod pg_catalog;
 
-use rpc::statistics::{Statistics, StatisticsCall};
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use catalog::objects::Table;
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::Oid;
 use futures::future::BoxFuture;
 use rpc::host_api::Rumour;
-use schema::built_in::objects;
+use rpc::statistics::{Statistics, StatisticsCall};
+use schema::built_in::objects::{self, Listed, ListedIndex};
 use txn::replicas::Survey;
 use txn::upkeep::load::Load;
 use types::text::quoting::quote_ident;
@@ -31,9 +32,37 @@ pub(super) type Row = Vec<Datum>;
 pub(super) struct Reading<'a> {
     pub(super) catalog: &'a Arc<CatalogState>,
     pub(super) system: &'a SystemContext,
+    /// Only rows about these relations are wanted.
+    pub(super) only: Option<&'a [Oid]>,
 }
 
 impl<'a> Reading<'a> {
+    /// One of all rows.
+    pub(super) fn new(catalog: &'a Arc<CatalogState>, system: &'a SystemContext) -> Self {
+        Self { catalog, system, only: None }
+    }
+
+    /// The relations that are wanted.
+    fn relations(&self) -> Vec<Listed<'a>> {
+        let catalog: &'a CatalogState = self.catalog;
+        self.only.map_or_else(|| objects::all(catalog), |only| only.iter().filter_map(|oid| objects::listed(catalog, *oid)).collect())
+    }
+
+    /// The tables among them.
+    fn tables(&self) -> Vec<&'a Table> {
+        let catalog: &'a CatalogState = self.catalog;
+        match self.only {
+            Some(only) => only.iter().filter_map(|oid| catalog.table_ref(*oid)).collect(),
+            None => catalog.tables().map(AsRef::as_ref).collect(),
+        }
+    }
+
+    /// The indexes of those.
+    fn indexes(&self) -> impl Iterator<Item = ListedIndex<'a>> + use<'a> {
+        let catalog: &'a CatalogState = self.catalog;
+        self.tables().into_iter().flat_map(move |table| objects::indexes_of(catalog, table))
+    }
+
     /// A schema's name as a value.
     fn schema(&self, oid: Oid) -> Datum {
         objects::schema_name(self.catalog, oid).map_or(Datum::Null, text)

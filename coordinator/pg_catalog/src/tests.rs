@@ -147,7 +147,7 @@ fn system() -> SystemContext {
 }
 
 async fn rows(system: &SystemContext, schema: &str, name: &str) -> Vec<Row> {
-    let reading = Reading { catalog: &system.catalog, system };
+    let reading = Reading::new(&system.catalog, system);
     match provider::source(schema, name) {
         RowSource::Empty => Vec::new(),
         RowSource::Computed(rows) => rows(&reading),
@@ -161,11 +161,12 @@ fn a_later_transaction_gets_the_rows_that_were_kept() {
     for micros in [1, 2] {
         settings.format.transaction_micros = micros;
         let system = SystemContext::alone(Arc::clone(&state), settings.clone(), Settings::new("postgres", "postgres"), &PgCatalog);
-        let compute = || {
+        let reading = Reading::new(&system.catalog, &system);
+        if provider::kept::find(TABLE, &reading).is_none() {
             computed += 1;
-            Ok(arrow::array::RecordBatch::new_empty(Arc::new(Schema::empty())))
-        };
-        provider::kept::rows(TABLE, &Reading { catalog: &system.catalog, system: &system }, compute).unwrap();
+            let rows = query::system::SystemRows::new(arrow::array::RecordBatch::new_empty(Arc::new(Schema::empty())));
+            provider::kept::keep(TABLE, &reading, &Arc::new(rows));
+        }
     }
     assert_eq!(computed, 1);
 }
@@ -175,7 +176,6 @@ async fn every_row_has_the_form_of_its_relation() {
     let system = system();
     for relation in definitions::all() {
         let fields: Vec<Field> = relation.columns.iter().map(|c| Field::new(c.name, c.ty.arrow(), true)).collect();
-        let wanted: Vec<usize> = (0..fields.len()).collect();
         let rows = rows(&system, relation.schema.name, relation.name).await;
         for row in &rows {
             assert!(row.len() <= fields.len(), "{} has {} columns, a row {}", relation.name, fields.len(), row.len());
@@ -184,7 +184,29 @@ async fn every_row_has_the_form_of_its_relation() {
                 assert!(!value.is_null(), "{}.{} is NULL in {row:?}", relation.name, column.name);
             }
         }
-        provider::batch(relation, &Arc::new(Schema::new(fields)), &wanted, &rows).unwrap();
+        provider::batch(relation, &Arc::new(Schema::new(fields)), &rows).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn narrowing_loses_no_row() {
+    let system = system();
+    for (name, column) in provider::narrowing::COLUMNS {
+        let relation = definitions::all().iter().find(|relation| relation.name == *name).unwrap();
+        let column = relation.columns.iter().position(|own| own.name == *column).unwrap();
+        let RowSource::Computed(compute) = provider::source(relation.schema.name, name) else { panic!("{name} is not computed") };
+        let all = rows(&system, relation.schema.name, name).await;
+        let mut values: Vec<&Datum> = all.iter().map(|row| &row[column]).collect();
+        values.dedup();
+        assert!(!values.is_empty(), "{name}");
+        for value in values {
+            let sought = [query::system::Sought { column, values: vec![value] }];
+            let only = provider::narrowing::relations(relation, &system.catalog, &sought).unwrap();
+            let some = compute(&Reading { only: Some(&only), ..Reading::new(&system.catalog, &system) });
+            let count = |rows: &[Row]| rows.iter().filter(|row| row[column] == *value).count();
+            assert_eq!(count(&some), count(&all), "{name} of {value:?}");
+            assert!(some.iter().all(|row| all.contains(row)), "{name} of {value:?}");
+        }
     }
 }
 

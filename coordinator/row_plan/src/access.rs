@@ -4,8 +4,10 @@
 //! - `structures`: a table's key and its indexes in one form, and when a partial index has all wanted rows.
 //! - `paths`: the ways to read, with their order and a guess at their cost.
 //! - `values`, `ranges`: for each execution, from the values that are compared to ranges of keys.
+//! - `probes`: the same question for system relations, whose rows are in memory.
 
 pub(crate) mod paths;
+pub(crate) mod probes;
 pub(crate) mod ranges;
 pub(crate) mod structures;
 pub(crate) mod terms;

@@ -78,10 +78,11 @@ impl RowPlans {
     /// `None` for a statement that no row plan covers.
     pub fn new(bound: &LogicalPlan, catalog: &CatalogState, settings: &SessionSettings, options: Options) -> Option<Self> {
         let props = execution_props(settings, None);
-        let (best, variations) = plan(bound, (catalog, &props), &options, None).ok()?;
+        let planned = plan(bound, (catalog, &props), &options, None);
+        let (best, variations) = planned.inspect_err(|reason| tracing::debug!(%reason, "a statement has no row plan")).ok()?;
         let others: Vec<_> = variations.into_iter().take(PLANS_MAX - 1).map(|variation| (variation, OnceLock::new())).collect();
         Some(Self {
-            reads_session: plan_has_part(bound, reads_session),
+            reads_session: best.system_reads > 0 || plan_has_part(bound, reads_session),
             needs_snapshot: AtomicBool::new(!best.may_call_once),
             favourite: AtomicUsize::new(0),
             budget: AtomicUsize::new(0),
@@ -93,7 +94,7 @@ impl RowPlans {
         })
     }
 
-    /// Whether [`Execution::session`] is needed.
+    /// Whether [`Execution::session`] and [`Execution::statement`] are needed.
     pub fn reads_session(&self) -> bool {
         self.reads_session
     }
@@ -183,7 +184,8 @@ impl RowPlans {
             return (FORCED_ROWS_MAX, false);
         }
         let is_join = self.best.tables.len() > 1;
-        let (least, per_row) = if is_join { (SMALL_JOIN_ROWS, JOINED_PER_ROW) } else { (SMALL_ROWS, SCANNED_PER_ROW) };
+        let (least, per_row) =
+            if is_join || self.best.system_reads > 0 { (SMALL_JOIN_ROWS, JOINED_PER_ROW) } else { (SMALL_ROWS, SCANNED_PER_ROW) };
         let mut rows = 0_usize;
         for (table, _) in &self.best.tables {
             // In doubt, lookups are better than a scan.

@@ -13,8 +13,8 @@ use query::explain::route_text;
 use self::expressions::Writer;
 use crate::expression::Expression;
 use crate::run::{Execution, Traced};
-use crate::slots::SlotName;
-use crate::steps::{Apply, ApplyKind, Path, Read, RowPlan, SortKey, Stage, Step};
+use crate::slots::{Slot, SlotName};
+use crate::steps::{Apply, ApplyKind, Path, Read, RowPlan, SortKey, Stage, Step, SystemRead};
 
 /// An operator with its properties, and those below it.
 struct Node {
@@ -58,7 +58,7 @@ struct Explainer<'a> {
 
 /// The route, and then the operators.
 pub(crate) fn lines(plan: &RowPlan, trace: &[Traced], execution: &Execution<'_>) -> Vec<String> {
-    let writer = Writer { slots: &plan.slots, names_tables: plan.tables.len() > 1, zone: execution.zone };
+    let writer = Writer { slots: &plan.slots, names_tables: plan.tables.len() + plan.system_reads > 1, zone: execution.zone };
     let mut explainer = Explainer { trace, execution, writer, routes: Vec::new() };
     let root = explainer.tree(&plan.root.body);
     let widest = explainer.routes.iter().filter(|route| route.read > 0).max_by_key(|route| (route.kind, route.read));
@@ -122,6 +122,7 @@ impl Explainer<'_> {
             Step::Values { .. } => Node::new("Values Scan", None),
             Step::Given { .. } => Node::new("CTE Scan", None),
             Step::Read(read) => self.read(stage, read),
+            Step::System(read) => self.system(read),
         };
         let rows = self.trace[stage.number].rows;
         match below {
@@ -145,14 +146,26 @@ impl Explainer<'_> {
         }
     }
 
+    fn system(&self, read: &SystemRead) -> Node {
+        let (name, kind) = (read.item.table.name, if read.probes.is_empty() { "Seq" } else { "Index" });
+        let conditions: Vec<String> = read.conditions.iter().map(|condition| self.writer.conjunct(condition)).collect();
+        Node::new(format!("{kind} Scan on {name}{}", self.alias(read.item.slots.start, name)), None)
+            .with("Index Cond", conditions.join(" AND "))
+    }
+
+    /// What follows the name of a table that is read more than once.
+    fn alias(&self, first: Slot, name: &str) -> String {
+        match self.writer.slots.name(first) {
+            SlotName::Column { table, .. } if table != name => format!(" {table}"),
+            _ => String::new(),
+        }
+    }
+
     fn read(&mut self, stage: &Stage, read: &Read) -> Node {
         let traced = &self.trace[stage.number];
         let (conditions, none) =
             (read.conditions.iter().map(|condition| self.writer.conjunct(condition)).collect::<Vec<_>>(), BTreeSet::new());
-        let alias = match self.writer.slots.name(read.item.first) {
-            SlotName::Column { table, .. } if *table != read.table().name => format!(" {table}"),
-            _ => String::new(),
-        };
+        let alias = self.alias(read.item.first, &read.table().name);
         let mut nodes = Vec::with_capacity(read.paths.len());
         for (at, path) in read.paths.iter().enumerate() {
             let (touched, structure) = (traced.partitions.get(at).unwrap_or(&none), &path.structure);

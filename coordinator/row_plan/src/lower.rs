@@ -6,8 +6,10 @@ mod conditions;
 mod expressions;
 mod operators;
 
+use std::ops::Range;
 use std::sync::Arc;
 
+use arrow::datatypes::FieldRef;
 use catalog::state::CatalogState;
 use common::ids::Oid;
 use common::row::TABLE_OID;
@@ -18,9 +20,10 @@ use datafusion::error::Result;
 use datafusion::execution::context::ExecutionProps;
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, Projection, TableScan, lit};
 use query::access::table::PartitaTable;
+use query::system::SystemTable;
 
 use crate::expression::may_widen;
-use crate::relation::{Item, Query, Relation, Symbols, TableItem, Usage};
+use crate::relation::{Item, Query, Relation, Symbols, SystemItem, TableItem, Usage};
 use crate::slots::{Slot, SlotName, column, not_covered, slot_of};
 
 /// Operators within each other. Planning and running recurse so deep.
@@ -43,8 +46,8 @@ struct Lowering<'a> {
     /// The innermost last.
     scopes: Vec<Scope>,
     work_tables: Vec<(String, Vec<Slot>)>,
-    /// The tables so far, which EXPLAIN tells apart by numbers.
-    tables: Vec<Oid>,
+    /// The names of the tables so far, which EXPLAIN tells apart by numbers.
+    tables: Vec<String>,
     depth: usize,
     operators: usize,
     /// Parts of expressions that were copied to where their columns are used.
@@ -185,6 +188,9 @@ impl Lowering<'_> {
         if let Some(table) = provider.downcast_ref::<PartitaTable>() {
             return self.table(scan, table.oid());
         }
+        if let Some(table) = provider.downcast_ref::<SystemTable>().filter(|table| table.source.is_local()) {
+            return Ok(self.system(scan, table));
+        }
         if let Some(work) = provider.downcast_ref::<CteWorkTable>()
             && let Some((_, slots)) = self.work_tables.iter().rfind(|(name, _)| name == work.name())
         {
@@ -201,22 +207,34 @@ impl Lowering<'_> {
         })
     }
 
+    /// A slot for each of a table's columns.
+    fn columns(&mut self, table: &str, fields: &[FieldRef]) -> Range<Slot> {
+        let alias = match self.tables.iter().filter(|other| *other == table).count() {
+            0 => table.to_owned(),
+            before => format!("{table}_{before}"),
+        };
+        self.tables.push(table.to_owned());
+        let first = self.symbols.slots.count();
+        for field in fields {
+            self.symbols.slots.add(field.data_type().clone(), SlotName::Column { table: alias.clone(), column: field.name().clone() });
+        }
+        first..first + fields.len()
+    }
+
+    fn system(&mut self, scan: &TableScan, table: &SystemTable) -> Query {
+        let slots = self.columns(table.name, scan.projected_schema.fields());
+        let mut block = Relation::unit().into_block();
+        block.items.push(Item::System(SystemItem { table: table.clone(), slots: slots.clone() }));
+        Query { relation: Relation::Join(block), outputs: slots.map(column).collect() }
+    }
+
     fn table(&mut self, scan: &TableScan, oid: Oid) -> Result<Query> {
         let Some(table) = self.catalog.table(oid) else { return not_covered("a table that is gone") };
         let places: Vec<usize> = table.visible_columns().filter_map(|column| usize::try_from(column.attnum - 1).ok()).collect();
         let fields = scan.projected_schema.fields();
-        let alias = match self.tables.iter().filter(|other| **other == oid).count() {
-            0 => table.name.clone(),
-            before => format!("{}_{before}", table.name),
-        };
-        self.tables.push(oid);
-        let mut slots = Vec::with_capacity(fields.len());
-        for field in fields.iter().take(places.len() + 3) {
-            let name = SlotName::Column { table: alias.clone(), column: field.name().clone() };
-            slots.push(self.symbols.slots.add(field.data_type().clone(), name));
-        }
-        let Some(first) = slots.first().copied() else { return not_covered("a table without keys") };
-        let mut outputs: Vec<Expr> = slots.into_iter().map(column).collect();
+        let slots = self.columns(&table.name, &fields[..fields.len().min(places.len() + 3)]);
+        let Some(first) = slots.clone().next() else { return not_covered("a table without keys") };
+        let mut outputs: Vec<Expr> = slots.map(column).collect();
         if fields.get(outputs.len()).is_some_and(|field| field.name() == TABLE_OID) {
             outputs.push(lit(ScalarValue::UInt32(Some(oid.0))));
         }

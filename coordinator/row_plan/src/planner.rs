@@ -52,6 +52,7 @@ struct Planner<'a> {
     /// Those that there are, with how many times as much they are thought to cost.
     variations: Vec<(Variation, f64)>,
     tables: Vec<(RelationId, bool)>,
+    system_reads: usize,
     calls: usize,
     stages: usize,
 }
@@ -78,15 +79,25 @@ pub(crate) fn plan(
     variation: Option<Variation>,
 ) -> Result<(RowPlan, Vec<Variation>)> {
     let (query, symbols) = lower(bound, catalog, props)?;
-    let mut planner =
-        Planner { catalog, props, symbols: &symbols, options, variation, variations: Vec::new(), tables: Vec::new(), calls: 0, stages: 0 };
+    let mut planner = Planner {
+        catalog,
+        props,
+        symbols: &symbols,
+        options,
+        variation,
+        variations: Vec::new(),
+        tables: Vec::new(),
+        system_reads: 0,
+        calls: 0,
+        stages: 0,
+    };
     let mut root = planner.branch(&query, Line::default())?;
     liveness::prune_branch(&mut root, options);
-    let Planner { mut variations, tables, calls, stages, .. } = planner;
+    let Planner { mut variations, tables, system_reads, calls, stages, .. } = planner;
     variations.sort_by(|(_, left), (_, right)| left.total_cmp(right));
     let fields = bound.schema().fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
     let (schema, stored) = (Arc::new(Schema::new(fields.collect::<Vec<_>>())), stored_places(&root, options));
-    let plan = RowPlan { root, slots: symbols.slots, schema, stored, tables, may_call_once: calls <= 1, stages };
+    let plan = RowPlan { root, slots: symbols.slots, schema, stored, tables, system_reads, may_call_once: calls <= 1, stages };
     Ok((plan, variations.into_iter().map(|(variation, _)| variation).collect()))
 }
 

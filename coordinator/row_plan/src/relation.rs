@@ -10,6 +10,7 @@ use catalog::objects::Table;
 use datafusion::common::TableReference;
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{Expr, SortExpr};
+use query::system::SystemTable;
 
 use crate::slots::{Slot, SlotSet, Slots, column, slots_in};
 
@@ -83,6 +84,7 @@ pub(crate) struct Block {
 #[derive(Clone, Debug)]
 pub(crate) enum Item {
     Table(TableItem),
+    System(SystemItem),
     Derived(Relation),
     /// A row of NULLs where it has none. The condition of the join is one of its own.
     Left(Relation),
@@ -135,6 +137,13 @@ impl TableItem {
     pub(crate) fn column(&self, attnum: i16) -> Option<Expr> {
         self.slot_at(usize::try_from(attnum - 1).ok()?).map(column)
     }
+}
+
+/// A system relation, with a slot for each of its columns.
+#[derive(Clone, Debug)]
+pub(crate) struct SystemItem {
+    pub(crate) table: SystemTable,
+    pub(crate) slots: std::ops::Range<Slot>,
 }
 
 /// A subquery in an expression: its one value, or without outputs whether it has a row.
@@ -226,6 +235,7 @@ impl<'a> Usage<'a> {
     fn item(&mut self, item: &Item) {
         match item {
             Item::Table(table) => self.made.extend(table.slots()),
+            Item::System(system) => self.made.extend(system.slots.clone()),
             Item::Derived(relation) | Item::Left(relation) | Item::Semi { keys: relation, .. } => self.relation(relation),
             Item::Unnest { lists, after, .. } => {
                 self.values(lists);

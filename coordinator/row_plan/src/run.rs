@@ -1,13 +1,14 @@
 //! One attempt at a plan, within a budget.
 //!
 //! `frame` has the rows between steps and computes expressions over them. `read` makes the lookups of a read and the columns of its rows, and `fetch` calls
-//! the groups. `joins` has the steps that multiply rows, and `groups` those that look at the rows of a seed together.
+//! the groups. `system` reads system relations. `joins` has the steps that multiply rows, and `groups` those that look at the rows of a seed together.
 
 mod fetch;
 mod frame;
 mod groups;
 mod joins;
 mod read;
+mod system;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::LogicalPlan;
 use futures::future::BoxFuture;
-use query::context::Reader;
+use query::context::{Reader, StatementContext};
 use query::memory::{Reservation, batch_bytes};
 use types::format_settings::TimeZone;
 
@@ -47,6 +48,8 @@ pub struct Execution<'a> {
     pub parameters: &'a [Datum],
     /// For functions that read the clock, the settings or the catalog.
     pub session: Option<Arc<ConfigOptions>>,
+    /// For system relations.
+    pub statement: Option<&'a StatementContext>,
     pub zone: TimeZone,
     /// Whether [`Output::Stored`] will do.
     pub may_store: bool,
@@ -187,6 +190,7 @@ impl<'a> Run<'a> {
                     Step::Aggregate { keys, calls } => self.aggregate(keys, calls, rows)?,
                     _ if frame.len() == 0 => continue,
                     Step::Read(read) => self.read(stage, read, rows, early.as_deref_mut().filter(|_| read.stops_early)).await?,
+                    Step::System(read) => Box::pin(self.system(stage, read, rows)).await?,
                     Step::Apply(apply) => self.apply(stage, apply, rows).await?,
                     Step::Limit(limit) => self.limit(limit, seeds).await?,
                     Step::Union { branches, slots } => self.union(branches, slots, seeds).await?,

@@ -31,6 +31,10 @@ impl Slots {
         self.0.len() - 1
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.0.len()
+    }
+
     pub(crate) fn ty(&self, slot: Slot) -> &DataType {
         self.0[slot].0.data_type()
     }

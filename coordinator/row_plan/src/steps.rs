@@ -16,10 +16,11 @@ use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 
 use crate::access::paths::{Bounds, Order};
+use crate::access::probes::Equality;
 use crate::access::structures::Structure;
 use crate::access::terms::Test;
 use crate::expression::Expression;
-use crate::relation::TableItem;
+use crate::relation::{SystemItem, TableItem};
 use crate::slots::{Slot, Slots};
 
 /// A plan.
@@ -32,6 +33,8 @@ pub(crate) struct RowPlan {
     pub(crate) stored: Option<Arc<[usize]>>,
     /// The table of each read, and whether all of it is read.
     pub(crate) tables: Vec<(RelationId, bool)>,
+    /// How many of its steps read system relations.
+    pub(crate) system_reads: usize,
     /// It may make do with one call.
     pub(crate) may_call_once: bool,
     pub(crate) stages: usize,
@@ -59,6 +62,7 @@ pub(crate) struct Stage {
 pub(crate) enum Step {
     /// Each row with each of the table's rows that it looks up.
     Read(Box<Read>),
+    System(Box<SystemRead>),
     Filter(Expression),
     /// Volatile values are computed row by row.
     Compute(Vec<(Slot, Expression)>),
@@ -118,6 +122,16 @@ impl Read {
     pub(crate) fn table(&self) -> &Table {
         &self.item.table
     }
+}
+
+/// Each row with each of a system relation's rows that it finds.
+#[derive(Debug)]
+pub(crate) struct SystemRead {
+    pub(crate) item: SystemItem,
+    /// Any one of them finds all rows that are wanted.
+    pub(crate) probes: Vec<Vec<Equality<Expression>>>,
+    /// The conditions that they come from, for EXPLAIN.
+    pub(crate) conditions: Vec<Expr>,
 }
 
 /// Where a value is in an index entry.

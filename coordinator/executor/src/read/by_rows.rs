@@ -157,6 +157,7 @@ impl<'a> ByRows<'a> {
             types: self.types,
             parameters: self.parameters,
             session: context.and_then(|context| execution_props(&context.settings, context.lookup.clone()).config_options),
+            statement: context,
             zone: session.settings.format().time_zone,
             may_store: self.wanted == Wanted::Rows,
             is_forced: session.settings.planning().executor == Executor::Row,

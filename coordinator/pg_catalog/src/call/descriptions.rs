@@ -48,8 +48,7 @@ pub(super) fn describe(system: &SystemContext, class: Oid, oid: Oid, number: i32
 }
 
 fn relation(system: &SystemContext, oid: Oid, number: i32) -> Option<String> {
-    let all = objects::all(&system.catalog);
-    let listed = all.iter().find(|listed| listed.oid() == oid)?;
+    let listed = &objects::listed(&system.catalog, oid)?;
     let kind = listed.kind();
     let shown = format!("{kind} {}", system.relation_name(oid).unwrap_or_else(|| quote_ident(listed.name())));
     if number == 0 {

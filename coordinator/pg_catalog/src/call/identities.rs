@@ -141,8 +141,7 @@ fn qualified(system: &SystemContext, oid: Oid) -> Option<String> {
 }
 
 fn relation(system: &SystemContext, oid: Oid, number: i32) -> Option<Identity> {
-    let all = objects::all(&system.catalog);
-    let listed = all.iter().find(|listed| listed.oid() == oid)?;
+    let listed = &objects::listed(&system.catalog, oid)?;
     let kind = listed.kind();
     let schema = objects::schema_name(&system.catalog, listed.schema())?;
     let whole = names::qualified(schema, listed.name());
@@ -255,9 +254,7 @@ pub(super) fn address(system: &SystemContext, args: &Arguments<'_>) -> Result<Da
     let (class, object, number) = match kind.as_str() {
         "table" | "view" | "materialized view" | "index" | "sequence" => {
             let oid = found(Scalar::Regclass, &quoted(&path), "relation", SqlState::UNDEFINED_TABLE)?;
-            let all = objects::all(&system.catalog);
-            let is_it = all.iter().any(|listed| listed.oid() == oid && listed.kind() == kind);
-            if !is_it {
+            if objects::listed(&system.catalog, oid).is_none_or(|listed| listed.kind() != kind) {
                 let article = if kind == "index" { "an" } else { "a" };
                 let name = path.last().cloned().unwrap_or_default();
                 return Err(Report::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not {article} {kind}")));
@@ -268,8 +265,8 @@ pub(super) fn address(system: &SystemContext, args: &Arguments<'_>) -> Result<Da
             let (column, table) = path.split_last().ok_or_else(|| Report::internal("a column has a name"))?;
             let missing = || Report::new(SqlState::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", table.join(".")));
             let oid = system.object_by_name(Scalar::Regclass, &quoted(table))?.map(Oid).ok_or_else(missing)?;
-            let all = objects::all(&system.catalog);
-            let columns = all.iter().find(|listed| listed.oid() == oid).map(objects::columns).unwrap_or_default();
+            let listed = objects::listed(&system.catalog, oid);
+            let columns = listed.as_ref().map(objects::columns).unwrap_or_default();
             let name = table.last().cloned().unwrap_or_default();
             let missing = || Report::new(SqlState::UNDEFINED_COLUMN, format!("column \"{column}\" of relation \"{name}\" does not exist"));
             ("pg_class", oid, columns.iter().find(|known| known.name == column).ok_or_else(missing)?.attnum)

@@ -191,9 +191,8 @@ fn relation(system: &SystemContext, object: &Datum) -> Result<Option<Oid>, Repor
 
 fn column(system: &SystemContext, relation: Oid, column: &Datum) -> Result<Option<i16>, Report> {
     let state = &system.catalog;
-    let all = objects::all(state);
-    let listed = all.iter().find(|listed| listed.oid() == relation);
-    let columns = listed.map(objects::columns).unwrap_or_default();
+    let listed = objects::listed(state, relation);
+    let columns = listed.as_ref().map(objects::columns).unwrap_or_default();
     match column {
         Datum::Text(name) => match columns.iter().find(|known| known.name == name) {
             Some(known) => Ok(Some(known.attnum)),

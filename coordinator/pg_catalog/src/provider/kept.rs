@@ -4,14 +4,13 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use types::format_settings::FormatSettings;
 
-use arrow::record_batch::RecordBatch;
 use common::ids::Oid;
-use datafusion::error::Result;
 use functions::context::SessionSettings;
 use parking_lot::Mutex;
+use query::system::SystemRows;
 use schema::built_in::definitions::SystemRelation;
+use types::format_settings::FormatSettings;
 
 use crate::rows::Reading;
 
@@ -43,7 +42,8 @@ const OF_PG_CATALOG: &[&str] = &[
 ];
 /// Of one relation, for different states or kinds of sessions.
 const VARIANTS_MAX: usize = 3;
-const BYTES_MAX: usize = 32 << 20;
+/// With their indexes.
+const BYTES_MAX: usize = 64 << 20;
 
 /// The last that was used comes first. A state's stamp is unique in the process, so all coordinators can share this.
 static KEPT: Mutex<VecDeque<Entry>> = Mutex::new(VecDeque::new());
@@ -53,7 +53,7 @@ struct Entry {
     stamp: u64,
     binding_key: Arc<str>,
     settings: SessionSettings,
-    rows: RecordBatch,
+    rows: Arc<SystemRows>,
     bytes: usize,
 }
 
@@ -81,24 +81,24 @@ pub(super) fn is_kept(relation: &SystemRelation) -> bool {
     }
 }
 
-/// All rows and columns of a relation that [`is_kept`].
-pub(crate) fn rows(relation: Oid, reading: &Reading<'_>, compute: impl FnOnce() -> Result<RecordBatch>) -> Result<RecordBatch> {
-    {
-        let mut kept = KEPT.lock();
-        if let Some(entry) = kept.iter().position(|entry| entry.serves(relation, reading)).and_then(|at| kept.remove(at)) {
-            let rows = entry.rows.clone();
-            kept.push_front(entry);
-            return Ok(rows);
-        }
-    }
-    let rows = compute()?;
+/// All rows of a relation that [`is_kept`], if they were computed for such a statement.
+pub(crate) fn find(relation: Oid, reading: &Reading<'_>) -> Option<Arc<SystemRows>> {
+    let mut kept = KEPT.lock();
+    let entry = kept.iter().position(|entry| entry.serves(relation, reading)).and_then(|at| kept.remove(at))?;
+    let rows = Arc::clone(&entry.rows);
+    kept.push_front(entry);
+    Some(rows)
+}
+
+/// Keeps them, unless they are too large.
+pub(crate) fn keep(relation: Oid, reading: &Reading<'_>, rows: &Arc<SystemRows>) {
     let entry = Entry {
         relation,
         stamp: reading.catalog.stamp(),
         binding_key: Arc::clone(reading.system.parameters.binding_key()),
         settings: reading.system.settings.clone(),
-        rows: rows.clone(),
-        bytes: rows.get_array_memory_size(),
+        rows: Arc::clone(rows),
+        bytes: rows.bytes_max(),
     };
     if entry.bytes <= BYTES_MAX {
         let (mut kept, mut variants, mut bytes) = (KEPT.lock(), 0, 0);
@@ -110,5 +110,4 @@ pub(crate) fn rows(relation: Oid, reading: &Reading<'_>, compute: impl FnOnce() 
             stays
         });
     }
-    Ok(rows)
 }

@@ -82,7 +82,7 @@ impl Lowering<'_> {
         if condition == lit(true) {
             return Ok(());
         }
-        if block.items.iter().all(|item| matches!(item, Item::Table(_))) || self.symbols.has_subquery(&condition) {
+        if block.items.iter().all(|item| matches!(item, Item::Table(_) | Item::System(_))) || self.symbols.has_subquery(&condition) {
             block.conditions.push(condition);
             return Ok(());
         }

@@ -10,6 +10,7 @@ use functions::effects::needs_guard;
 
 use super::{Line, Planner, Variation};
 use crate::access::paths::{Access, Sorted, TABLE_ROWS, TablePaths, Wanted};
+use crate::access::probes::Probes;
 use crate::relation::{Block, Item, Relation, Usage};
 use crate::slots::{SlotSet, not_covered};
 use crate::steps::{ApplyKind, Step};
@@ -30,10 +31,18 @@ struct Entry<'a> {
     needs: SlotSet,
     makes: SlotSet,
     paths: Option<TablePaths<'a>>,
+    probes: Option<Probes<'a>>,
     /// For a semi join: the condition that does in its place.
     instead: Option<usize>,
     /// Of an item that is no table.
     rows: f64,
+}
+
+impl Entry<'_> {
+    /// Of an item that is no table: about how many rows it gives, and whether these depend on other rows.
+    fn guess(&self, available: &SlotSet) -> (f64, bool) {
+        self.probes.as_ref().map_or((self.rows, !self.needs.is_empty()), |probes| probes.guess(available))
+    }
 }
 
 /// An item takes its place.
@@ -41,6 +50,7 @@ struct Entry<'a> {
 struct Move<'t> {
     entry: usize,
     access: Option<Access<'t>>,
+    cost: f64,
 }
 
 /// Some items in an order.
@@ -82,22 +92,18 @@ impl<'t> Search<'t> {
         let of_entry = |entry: usize| match &self.entries[entry].paths {
             Some(paths) => {
                 let accesses = paths.accesses(&sequence.available, wanted, sequence.moves.is_empty());
-                accesses.into_iter().map(|access| Move { entry, access: Some(access) }).collect()
+                accesses.into_iter().map(|access| Move { entry, cost: access.cost, access: Some(access) }).collect()
             }
-            None => vec![Move { entry, access: None }],
+            None => vec![Move { entry, access: None, cost: self.entries[entry].guess(&sequence.available).0 }],
         };
         ready.into_iter().flat_map(of_entry).collect()
-    }
-
-    fn cost(&self, next: &Move<'t>) -> f64 {
-        next.access.as_ref().map_or(self.entries[next.entry].rows, |access| access.cost)
     }
 
     fn with(&self, mut sequence: Sequence<'t>, next: Move<'t>) -> Sequence<'t> {
         let entry = &self.entries[next.entry];
         let (rows, is_correlated) =
-            next.access.as_ref().map_or((entry.rows, !entry.needs.is_empty()), |access| (access.rows, access.is_correlated()));
-        sequence.cost += self.cost(&next) * if is_correlated { sequence.rows } else { 1.0 };
+            next.access.as_ref().map_or_else(|| entry.guess(&sequence.available), |access| (access.rows, access.is_correlated()));
+        sequence.cost += next.cost * if is_correlated { sequence.rows } else { 1.0 };
         sequence.rows *= if is_correlated || sequence.is_single { rows } else { rows.min(FEW_ROWS) };
         sequence.is_single &= next.access.as_ref().is_some_and(|access| access.is_unique);
         sequence.available.extend(&entry.makes);
@@ -108,7 +114,7 @@ impl<'t> Search<'t> {
     /// The sequence to its end, if all items find a place.
     fn completed(&self, mut sequence: Sequence<'t>) -> Option<Sequence<'t>> {
         while !self.open(&sequence).is_empty() {
-            let next = self.moves(&sequence).into_iter().min_by(|left, right| self.cost(left).total_cmp(&self.cost(right)))?;
+            let next = self.moves(&sequence).into_iter().min_by(|left, right| left.cost.total_cmp(&right.cost))?;
             sequence = self.with(sequence, next);
         }
         Some(sequence)
@@ -122,7 +128,7 @@ impl<'t> Search<'t> {
                 return vec![start];
             }
             let mut firsts = self.moves(&start);
-            firsts.sort_by(|left, right| self.cost(left).total_cmp(&self.cost(right)));
+            firsts.sort_by(|left, right| left.cost.total_cmp(&right.cost));
             let is_certain = |access: &Access<'_>| access.is_unique && access.ways[0].guards.is_empty();
             if let Some(at) = firsts.iter().position(|first| first.access.as_ref().is_some_and(is_certain)) {
                 start = self.with(start, firsts.swap_remove(at));
@@ -161,11 +167,15 @@ impl<'a> Planner<'a> {
     {
         let entry = |item: &'b Item| {
             let usage = Usage::of_item(self.symbols, item);
-            let (mut paths, mut instead, needs) = (None, None, usage.needs());
+            let (mut paths, mut probes, mut instead, needs) = (None, None, None, usage.needs());
             let rows = match item {
                 Item::Table(table) => {
                     let context = (self.symbols, self.catalog, self.props);
                     paths = Some(TablePaths::new(table, (&conditions.exprs, &conditions.needs), context, self.options.uses_indexes)?);
+                    TABLE_ROWS
+                }
+                Item::System(system) => {
+                    probes = Some(Probes::new(system, &conditions.exprs, self.symbols));
                     TABLE_ROWS
                 }
                 Item::Derived(_) if alone => FEW_ROWS,
@@ -177,7 +187,7 @@ impl<'a> Planner<'a> {
                 Item::Left(_) => 1.0,
                 Item::Unnest { .. } => FEW_ROWS,
             };
-            Ok(Entry { item, needs, makes: usage.made, paths, instead, rows })
+            Ok(Entry { item, needs, makes: usage.made, paths, probes, instead, rows })
         };
         block.items.iter().map(entry).collect()
     }
@@ -190,7 +200,7 @@ impl<'a> Planner<'a> {
                 let entries = self.entries(block, &conditions, false)?;
                 let rows = |entry: &Entry<'_>| {
                     let best = entry.paths.as_ref().and_then(|paths| paths.accesses(outer, Wanted::default(), false).into_iter().next());
-                    best.map_or(entry.rows, |access| access.rows)
+                    best.map_or_else(|| entry.guess(outer).0, |access| access.rows)
                 };
                 entries.iter().filter(|entry| !matches!(entry.item, Item::Left(_))).map(rows).reduce(f64::min).unwrap_or(1.0)
             }
@@ -224,7 +234,7 @@ impl<'a> Planner<'a> {
         // `None` while there is one row at most.
         let mut sorted = None;
         self.filter(line, &mut joined)?;
-        for Move { entry, access } in &chosen.unwrap_or(best).moves {
+        for Move { entry, access, .. } in &chosen.unwrap_or(best).moves {
             let entry = &entries[*entry];
             entry.instead.into_iter().for_each(|at| joined.holds[at] = true);
             let is_hashed = self.join(line, entry, access.as_ref(), &mut joined)?;
@@ -264,7 +274,7 @@ impl<'a> Planner<'a> {
 
     /// Adds an item; answers whether by a hash join.
     fn join(&mut self, line: &mut Line, entry: &Entry<'_>, access: Option<&Access<'_>>, joined: &mut Joined<'_>) -> Result<bool> {
-        let is_independent = entry.needs.is_empty() && access.is_none_or(|access| !access.is_correlated() && !access.is_unique);
+        let is_independent = !entry.guess(&line.available).1 && access.is_none_or(|access| !access.is_correlated() && !access.is_unique);
         let may_hash = is_independent && self.options.uses_hash_joins && !matches!(entry.item, Item::Left(_) | Item::Unnest { .. });
         let ties = if may_hash { self.ties(line, entry, joined) } else { Vec::new() };
         if ties.is_empty() {
@@ -301,7 +311,8 @@ impl<'a> Planner<'a> {
                 access.exact.iter().for_each(|at| joined.holds[*at] = true);
                 return self.read(line, table, access, &joined.conditions.exprs);
             }
-            (Item::Table(_), None) => return not_covered("a table without an access"),
+            (Item::System(system), _) if let Some(probes) = &entry.probes => return self.system_read(line, system, probes),
+            (Item::Table(_) | Item::System(_), _) => return not_covered("a table without an access"),
             (Item::Unnest { lists, keeps_empty, .. }, _) => {
                 let step = Step::Unnest { lists: self.named(line, lists)?, keeps_empty: *keeps_empty };
                 self.push(line, step);

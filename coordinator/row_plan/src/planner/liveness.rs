@@ -40,6 +40,10 @@ fn prune(pipeline: &mut Pipeline, mut live: SlotSet, options: &Options) -> SlotS
 fn step(step: &mut Step, live: &mut SlotSet, options: &Options) -> bool {
     match step {
         Step::Read(read) => self::read(read, live, options),
+        Step::System(read) => {
+            live.retain(|slot| !read.item.slots.contains(slot));
+            add(live, read.probes.iter().flatten().map(|equality| &equality.value));
+        }
         Step::Filter(condition) => add(live, [&*condition]),
         Step::Compute(values) => {
             values.retain(|(slot, value)| live.contains(slot) || value.is_volatile());

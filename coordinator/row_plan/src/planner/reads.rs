@@ -1,4 +1,4 @@
-//! The step that reads a table by an access.
+//! The steps that read a table by an access, and a system relation by its probes.
 
 use std::sync::Arc;
 
@@ -10,10 +10,11 @@ use functions::resolve::constant;
 
 use super::{Line, Planner};
 use crate::access::paths::{Access, Bounds, Way};
+use crate::access::probes::{Equality, Probes};
 use crate::access::terms::Term;
-use crate::relation::TableItem;
+use crate::relation::{SystemItem, TableItem};
 use crate::slots::parameter_of;
-use crate::steps::{Operand, Path, Read, Step};
+use crate::steps::{Operand, Path, Read, Step, SystemRead};
 
 impl Planner<'_> {
     pub(super) fn read(&mut self, line: &mut Line, item: &TableItem, access: &Access<'_>, conditions: &[&Expr]) -> Result<()> {
@@ -38,6 +39,21 @@ impl Planner<'_> {
         };
         line.available.extend(item.slots());
         self.push(line, Step::Read(Box::new(read)));
+        Ok(())
+    }
+
+    pub(super) fn system_read(&mut self, line: &mut Line, item: &SystemItem, probes: &Probes<'_>) -> Result<()> {
+        let (usable, mut read) = (line.available.clone(), SystemRead { item: item.clone(), probes: Vec::new(), conditions: Vec::new() });
+        for probe in probes.usable(&usable) {
+            let compiled = |equality: &Equality<&Expr>| {
+                Ok(Equality { column: equality.column, value: self.value(line, equality.value)?, ty: equality.ty })
+            };
+            read.probes.push(probe.equalities.iter().map(compiled).collect::<Result<_>>()?);
+            read.conditions.push(probe.condition.clone());
+        }
+        self.system_reads += 1;
+        line.available.extend(item.slots.clone());
+        self.push(line, Step::System(Box::new(read)));
         Ok(())
     }
 

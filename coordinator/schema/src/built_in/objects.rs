@@ -2,8 +2,6 @@
 //!
 //! A table's own key is an index to PostgreSQL and none here: it is listed as one, under the name and the oid of its constraint.
 
-use std::sync::Arc;
-
 use catalog::objects::{Column, Enforcement, Generated, Index, IndexColumn, IndexState, Sequence, Table, UniqueConstraint, View};
 use catalog::state::CatalogState;
 use common::collations::Collation;
@@ -192,27 +190,33 @@ pub fn key(state: &CatalogState, oid: Oid) -> Option<ListedIndex<'_>> {
     state.tables_mentioning(oid).flat_map(|table| keys_of(table)).find(|key| key.oid == oid)
 }
 
-/// A relation by oid.
+/// One of [`all`] by its oid.
+pub fn listed(state: &CatalogState, oid: Oid) -> Option<Listed<'_>> {
+    let index = || state.index_ref(oid).and_then(|index| Some(listed_index(state.table_ref(index.table)?, index)));
+    let composite = || relation_of_row_type(oid).and_then(|ty| state.user_type(ty)).filter(|ty| ty.rows().is_some());
+    (state.table_ref(oid).map(Listed::Table))
+        .or_else(|| index().map(Listed::Index))
+        .or_else(|| state.view_ref(oid).map(Listed::View))
+        .or_else(|| state.sequence_ref(oid).map(Listed::Sequence))
+        .or_else(|| composite().map(|ty| Listed::Composite(ty, oid)))
+        .or_else(|| definitions::by_oid(oid).map(Listed::System))
+        .or_else(|| key(state, oid).map(Listed::Index))
+}
+
+/// The name and schema of a relation.
 pub fn by_oid(state: &CatalogState, oid: Oid) -> Option<(String, Oid)> {
-    if let Some(table) = state.table(oid) {
-        return Some((table.name.clone(), table.schema));
+    listed(state, oid).map(|listed| (listed.name().to_owned(), listed.schema()))
+}
+
+/// The relations of a name, in all schemas.
+pub fn named(state: &CatalogState, name: &str) -> Vec<Oid> {
+    let mut oids: Vec<Oid> = definitions::SCHEMAS.iter().filter_map(|schema| Some(definitions::named(schema.name, name)?.oid)).collect();
+    for schema in state.schemas() {
+        let keys = state.tables_with_constraint(schema.oid, name).flat_map(|table| keys_of(table));
+        oids.extend(state.relation_named(&schema.name, name).into_iter().chain(keys.filter(|key| key.name == name).map(|key| key.oid)));
     }
-    if let Some(index) = state.index(oid) {
-        return Some((index.name.clone(), index.schema));
-    }
-    if let Some(view) = state.view(oid) {
-        return Some((view.name.clone(), view.schema));
-    }
-    if let Some(sequence) = state.sequence(oid) {
-        return Some((sequence.name.clone(), sequence.schema));
-    }
-    if let Some(ty) = relation_of_row_type(oid).and_then(|ty| state.user_type(ty)).filter(|ty| ty.rows().is_some()) {
-        return Some((ty.name.clone(), ty.schema));
-    }
-    if let Some(relation) = definitions::by_oid(oid) {
-        return Some((relation.name.to_owned(), relation.schema.oid));
-    }
-    key(state, oid).map(|key| (key.name.to_owned(), key.schema))
+    oids.extend(state.all_user_types().filter(|ty| ty.name == name && ty.rows().is_some()).map(|ty| row_type_oids(ty.oid).0));
+    oids
 }
 
 /// The name of a schema, the system's included.
@@ -330,7 +334,7 @@ pub fn keys_of(table: &Table) -> impl Iterator<Item = ListedIndex<'_>> {
     })
 }
 
-fn listed_index<'a>(table: &'a Table, index: &'a Arc<Index>) -> ListedIndex<'a> {
+fn listed_index<'a>(table: &'a Table, index: &'a Index) -> ListedIndex<'a> {
     ListedIndex {
         oid: index.oid,
         name: &index.name,

@@ -35,7 +35,7 @@ pub(crate) fn schemata(reading: &Reading<'_>) -> Vec<Row> {
 pub(crate) fn relations<'a>(reading: &Reading<'a>) -> impl Iterator<Item = Listed<'a>> {
     let session = reading.system.settings.backend_pid;
     let is_seen = move |listed: &Listed<'_>| owner(reading, listed).is_none_or(|owner| owner.session == session);
-    let all = objects::all(reading.catalog).into_iter();
+    let all = reading.relations().into_iter();
     let is_materialized = |listed: &Listed<'_>| matches!(listed, Listed::Table(table) if table.materialized.is_some());
     let shown = all.filter(move |listed| !matches!(listed, Listed::Index(_) | Listed::Sequence(_)) && !is_materialized(listed));
     shown.filter(is_seen).filter(move |listed| is_open(reading, listed.oid(), ObjectClass::Table.all(), ObjectClass::Column.all()))

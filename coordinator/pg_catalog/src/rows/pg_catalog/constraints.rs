@@ -1,6 +1,5 @@
 //! Indexes and constraints.
 
-use schema::foreign_keys::same_key;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -9,8 +8,9 @@ use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::Oid;
 use common::user_types::{DomainCheck, UserType};
-use schema::built_in::objects::{self, ListedIndex};
+use schema::built_in::objects::ListedIndex;
 use schema::built_in::{functions, pg_type};
+use schema::foreign_keys::same_key;
 
 use super::{relations, types};
 use crate::context::SystemContext;
@@ -18,7 +18,7 @@ use crate::definition_text;
 use crate::rows::{FALSE, NONE, NULL, Reading, Row, TRUE, count, int2s, oid, text};
 
 pub(crate) fn pg_index(reading: &Reading<'_>) -> Vec<Row> {
-    objects::indexes(reading.catalog).map(|index| index_row(reading.system, &index)).collect()
+    reading.indexes().map(|index| index_row(reading.system, &index)).collect()
 }
 
 fn index_row(system: &SystemContext, index: &ListedIndex<'_>) -> Row {
@@ -57,7 +57,7 @@ fn index_row(system: &SystemContext, index: &ListedIndex<'_>) -> Row {
 
 pub(crate) fn pg_constraint(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
-    for table in reading.catalog.tables() {
+    for table in reading.tables() {
         rows.extend(table.checks.iter().map(|check| check_row(table, check)));
         rows.extend(table.uniques.iter().map(|unique| unique_row(table, unique)));
         rows.extend(table.foreign_keys.iter().map(|key| foreign_key_row(reading.catalog, table, key)));

@@ -55,7 +55,7 @@ pub(crate) fn pg_namespace(reading: &Reading<'_>) -> Vec<Row> {
 
 pub(crate) fn pg_class(reading: &Reading<'_>) -> Vec<Row> {
     let groups = ColocationGroups::of(reading.catalog);
-    objects::all(reading.catalog).iter().map(|listed| class_row(reading, &groups, listed)).collect()
+    reading.relations().iter().map(|listed| class_row(reading, &groups, listed)).collect()
 }
 
 /// What the server's own schemas and relations were born with, which nobody has to restore.
@@ -285,7 +285,7 @@ fn listed_columns(table: &Table) -> &[Column] {
 
 fn attributes(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
-    for listed in objects::all(reading.catalog) {
+    for listed in reading.relations() {
         match &listed {
             Listed::Index(index) => index_attributes(index, &mut rows),
             Listed::Table(table) => {
@@ -452,7 +452,7 @@ pub(crate) fn pg_description(reading: &Reading<'_>) -> Vec<Row> {
 
 pub(crate) fn pg_attrdef(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
-    for table in reading.catalog.tables() {
+    for table in reading.tables() {
         for column in table.visible_columns() {
             if let Some(default) = column.default.as_ref().filter(|_| !column.generated.is_some_and(Generated::is_identity)) {
                 let shown = definition_text::of_table(reading.system, table, default, Some(column.ty.without_typmod()), false).text;
@@ -465,7 +465,7 @@ pub(crate) fn pg_attrdef(reading: &Reading<'_>) -> Vec<Row> {
             }
         }
     }
-    for view in reading.catalog.views() {
+    for view in reading.catalog.views().filter(|view| reading.only.is_none_or(|only| only.contains(&view.oid))) {
         for (at, (_, ty)) in view.columns.iter().enumerate() {
             if let (Some(default), Ok(attnum)) = (view.default_of(at), i16::try_from(at + 1)) {
                 let shown = definition_text::expression(reading.system, &[], default, Some(*ty), false).text;
@@ -478,7 +478,7 @@ pub(crate) fn pg_attrdef(reading: &Reading<'_>) -> Vec<Row> {
 
 pub(crate) fn pg_tables(reading: &Reading<'_>) -> Vec<Row> {
     let mut rows = Vec::new();
-    for listed in objects::all(reading.catalog) {
+    for listed in reading.relations() {
         let (has_indexes, has_triggers) = match &listed {
             Listed::Table(table) if table.materialized.is_none() => {
                 (!table.indexes.is_empty() || !table.uniques.is_empty(), has_triggers(reading, table))
@@ -549,7 +549,7 @@ pub(crate) fn pg_indexes(reading: &Reading<'_>) -> Vec<Row> {
         let definition = definition_text::index(reading.system, &index, true, false);
         vec![reading.schema(index.schema), text(&index.table.name), text(index.name), NULL, text(definition)]
     };
-    objects::indexes(reading.catalog).map(row).collect()
+    reading.indexes().map(row).collect()
 }
 
 pub(crate) fn pg_am(reading: &Reading<'_>) -> Vec<Row> {

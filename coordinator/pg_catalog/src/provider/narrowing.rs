@@ -1,0 +1,45 @@
+//! A statement that asks about a few relations gets only their rows computed. Kept rows do not help a migration, which changes the catalog between its questions.
+
+use catalog::state::CatalogState;
+use common::datum::Datum;
+use common::ids::Oid;
+use query::system::{Sought, oid_of};
+use schema::built_in::definitions::SystemRelation;
+use schema::built_in::objects;
+
+/// For more values it is better to compute all rows, and keep them.
+const VALUES_MAX: usize = 32;
+
+/// The columns that name the relation which a row is about, by oid or by name. The functions that compute these rows must go by [`crate::rows::Reading::only`].
+pub(crate) const COLUMNS: &[(&str, &str)] = &[
+    ("pg_class", "oid"),
+    ("pg_class", "relname"),
+    ("pg_attribute", "attrelid"),
+    ("pg_attrdef", "adrelid"),
+    ("pg_index", "indrelid"),
+    ("pg_constraint", "conrelid"),
+    ("pg_tables", "tablename"),
+    ("pg_indexes", "tablename"),
+    ("tables", "table_name"),
+    ("columns", "table_name"),
+];
+
+/// The relations that all sought rows are about, in the order of their oids.
+pub(crate) fn relations(relation: &SystemRelation, state: &CatalogState, sought: &[Sought<'_>]) -> Option<Vec<Oid>> {
+    let names_relations =
+        |sought: &&Sought<'_>| relation.columns.get(sought.column).is_some_and(|column| COLUMNS.contains(&(relation.name, column.name)));
+    let fewest = sought.iter().filter(names_relations).min_by_key(|sought| sought.values.len())?;
+    if fewest.values.len() > VALUES_MAX {
+        return None;
+    }
+    let mut oids = Vec::new();
+    for value in &fewest.values {
+        match value {
+            Datum::Text(name) => oids.extend(objects::named(state, name)),
+            other => oids.extend(oid_of(other).map(Oid)),
+        }
+    }
+    oids.sort_unstable();
+    oids.dedup();
+    Some(oids)
+}
