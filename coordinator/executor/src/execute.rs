@@ -1,6 +1,7 @@
 //! Runs a bound statement: chooses the point path or a plan, surrounds it with its triggers and foreign key checks, and retries after a stale partition map.
 //!
-//! Utility statements go back to the dispatcher, through `StatementRunner`.
+//! Utility statements go back to the dispatcher, through `StatementRunner`. A future is as large as its largest branch, and is copied at each level, so
+//! the branches that a short read does not take are boxed.
 
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ use futures::future::BoxFuture;
 
 use crate::constraints::foreign_keys;
 use crate::locks::for_update;
+use crate::point::PointPlan;
 use crate::prepared::Prepared;
 use crate::read::by_rows::Wanted;
 use crate::read::select;
@@ -46,7 +48,7 @@ pub async fn execute(
     require_own_writes(session, prepared, origin)?;
     crate::usage::count(session, prepared);
     if prepared.has_consequences {
-        return foreign_keys::execute(session, prepared, parameters).await.map_err(|error| redact(session, prepared, error));
+        return Box::pin(foreign_keys::execute(session, prepared, parameters)).await.map_err(|error| redact(session, prepared, error));
     }
     let mut current = Arc::clone(prepared);
     let before = session.transaction.mark();
@@ -57,13 +59,13 @@ pub async fn execute(
         };
         match done {
             Err(error) if is_stale(&error) => {
-                stale_map::pause(&session.coordinator, current.view.state().version()).await;
+                Box::pin(stale_map::pause(&session.coordinator, current.view.state().version())).await;
                 // One worker may have carried out its part where another refused.
-                session.transaction.undo(&before).await?;
+                Box::pin(session.transaction.undo(&before)).await?;
                 current = prepare_again(session, &current)?;
                 require_own_writes(session, &current, origin)?;
                 if current.has_consequences {
-                    return foreign_keys::execute(session, &current, parameters).await;
+                    return Box::pin(foreign_keys::execute(session, &current, parameters)).await;
                 }
             }
             other => return other.map_err(|error| redact(session, &current, error)),
@@ -90,7 +92,16 @@ async fn begun(result: StatementResult) -> Result<StatementResult, Report> {
 
 /// Runs a statement without parameters inside of another one.
 pub fn execute_inside<'a>(session: &'a mut SessionState, prepared: &'a Arc<Prepared>) -> BoxFuture<'a, Result<StatementResult, Report>> {
-    Box::pin(execute(session, prepared, Vec::new(), Origin::Nested))
+    execute_inside_with(session, prepared, Vec::new())
+}
+
+/// The same with parameters.
+pub(crate) fn execute_inside_with<'a>(
+    session: &'a mut SessionState,
+    prepared: &'a Arc<Prepared>,
+    parameters: Vec<Datum>,
+) -> BoxFuture<'a, Result<StatementResult, Report>> {
+    Box::pin(execute(session, prepared, parameters, Origin::Nested))
 }
 
 /// Runs a statement in an open block, and what its foreign keys demand; again when something of it met a stale partition map.
@@ -139,7 +150,8 @@ async fn execute_once(
     cursors::statements::check(session, prepared)?;
     session.statement.stamp = prepared.bound.stamps_rows.then(|| session.transaction_stamp());
     // Only the point path looks into the transaction's write buffer.
-    session.statement.may_buffer = origin == Origin::Client && prepared.bound.locking.is_empty() && !prepared.bound.calls_routines;
+    let locks_by_plan = !prepared.bound.locking.is_empty() && !matches!(prepared.point, Some(PointPlan::LockingSelect(_)));
+    session.statement.may_buffer = origin == Origin::Client && !locks_by_plan && !prepared.bound.calls_routines;
     if let Some(point) = prepared.point.as_ref().filter(|_| session.statement.may_buffer)
         && let Some(result) = point.execute(session, prepared, parameters).await?
     {
@@ -150,7 +162,7 @@ async fn execute_once(
         session.flush().await?;
     }
     if !prepared.bound.locking.is_empty() {
-        return for_update::execute(session, prepared, parameters).await;
+        return Box::pin(for_update::execute(session, prepared, parameters)).await;
     }
     execute_bound(session, prepared, parameters).await
 }
@@ -169,7 +181,7 @@ pub(crate) async fn execute_bound(
     if let (BoundStatement::Query { query, .. }, false) = (&prepared.bound.statement, session.wants_batches) {
         return select::execute(session, prepared, query, parameters, Wanted::Rows).await;
     }
-    execute_by_plan(session, prepared, &prepared.bound.statement, parameters).await
+    Box::pin(execute_by_plan(session, prepared, &prepared.bound.statement, parameters)).await
 }
 
 fn is_divided(prepared: &Prepared, table: Oid) -> bool {

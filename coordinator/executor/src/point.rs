@@ -4,6 +4,7 @@
 //!
 //! - SELECT: one [`WorkerApi::get`](rpc::worker_api::WorkerApi::get) of the newest committed state (outside a block); stored columns go to the wire
 //!   as they are.
+//! - SELECT … FOR UPDATE in a block: a read, and a lock if the row is there.
 //! - INSERT of one row: one commit with `Precondition::Absent`.
 //! - UPDATE and DELETE: a lock, which answers the newest row, then a commit: no re-check is needed, the row cannot change in between.
 //! - In a block, a write that changes no index entry is one call, which locks the row (`row_lock`). The write stays in the transaction's buffer, where
@@ -12,13 +13,14 @@
 //! What is not as simple as that (ON CONFLICT, RETURNING of expressions over several tables, volatile functions) gives no template, and the
 //! general path takes it.
 //!
-//! `select`, `insert` and `change` each build and run one kind of template, with `planner`, `key` and `expression`. `partitioned` picks the partition of a
+//! `select`, `locking_select`, `insert` and `change` each build and run one kind of template, with `planner`, `key` and `expression`. `partitioned` picks the partition of a
 //! declaratively partitioned table first.
 
 mod change;
 mod expression;
 mod insert;
 mod key;
+mod locking_select;
 mod partitioned;
 mod planner;
 mod row_lock;
@@ -36,6 +38,7 @@ use schema::target_table::TargetTable;
 
 use crate::point::change::PointChange;
 use crate::point::insert::PointInsert;
+use crate::point::locking_select::PointLockingSelect;
 use crate::point::partitioned::PointInPartition;
 use crate::point::planner::Planner;
 use crate::point::select::PointSelect;
@@ -46,6 +49,7 @@ use crate::session::SessionState;
 /// A statement that touches one row by its key.
 pub enum PointPlan {
     Select(PointSelect),
+    LockingSelect(PointLockingSelect),
     Insert(PointInsert),
     Change(PointChange),
     InPartition(PointInPartition),
@@ -55,6 +59,11 @@ impl PointPlan {
     /// The template of a bound statement, if it has that shape.
     pub fn plan(bound: &Bound, view: &Arc<SchemaView>, settings: &SessionSettings) -> Result<Option<Self>, Report> {
         let planner = Planner { view, settings, parameters: &bound.parameters, partition: None };
+        if let BoundStatement::Query { simple: Some(select), .. } = &bound.statement
+            && select.is_locking
+        {
+            return planner.locking_select(select, &bound.locking);
+        }
         if partitioned::concerns(&bound.statement) {
             return Ok(PointInPartition::plan(&planner, bound)?.map(Self::InPartition));
         }
@@ -70,9 +79,10 @@ impl PointPlan {
     ) -> Result<Option<StatementResult>, Report> {
         match self {
             Self::Select(select) => select.execute(session, prepared, parameters).await,
-            Self::Insert(insert) => insert.execute(session, prepared, parameters).await,
-            Self::Change(change) => change.execute(session, prepared, parameters).await,
-            Self::InPartition(statement) => statement.execute(session, prepared, parameters).await,
+            Self::LockingSelect(select) => Box::pin(select.execute(session, prepared, parameters)).await,
+            Self::Insert(insert) => Box::pin(insert.execute(session, prepared, parameters)).await,
+            Self::Change(change) => Box::pin(change.execute(session, prepared, parameters)).await,
+            Self::InPartition(statement) => Box::pin(statement.execute(session, prepared, parameters)).await,
         }
     }
 
@@ -80,6 +90,7 @@ impl PointPlan {
     pub fn target(&self) -> Option<&Arc<TargetTable>> {
         match self {
             Self::Select(select) => Some(&select.key.target),
+            Self::LockingSelect(locking) => Some(&locking.select.key.target),
             Self::Insert(insert) => Some(&insert.target),
             Self::Change(change) => Some(&change.key.target),
             Self::InPartition(_) => None,
@@ -93,7 +104,7 @@ impl Planner<'_> {
         match statement {
             BoundStatement::Query { simple: Some(select), query } => {
                 let types: Vec<SqlType> = query.columns.iter().map(|c| c.ty).collect();
-                self.select(select, &types)
+                Ok(self.select(select, &types)?.map(PointPlan::Select))
             }
             BoundStatement::Insert(insert) => self.insert(insert),
             BoundStatement::Update(update) => self.update(update),

@@ -239,7 +239,10 @@ fn is_assigned(session: &SessionState, trigger: &Trigger, table: Oid, rows: Opti
 
 /// The visible row that is inserted in place of this one; `None`: none.
 pub(crate) async fn insert_row(session: &mut SessionState, target: &TargetTable, new: Vec<Datum>) -> Result<Option<Vec<Datum>>, Report> {
-    before_row(session, target, Event::Insert, None, Some(new)).await
+    if target.table.triggers.is_empty() {
+        return Ok(Some(new));
+    }
+    Box::pin(before_row(session, target, Event::Insert, None, Some(new))).await
 }
 
 /// The visible row that a stored one is changed to; `None`: it stays as it is.
@@ -252,7 +255,7 @@ pub(crate) async fn update_row(
     if target.table.triggers.is_empty() {
         return Ok(Some(new));
     }
-    before_row(session, target, Event::Update, Some(target.visible_of(old)), Some(new)).await
+    Box::pin(before_row(session, target, Event::Update, Some(target.visible_of(old)), Some(new))).await
 }
 
 /// Whether a stored row is deleted.
@@ -260,7 +263,7 @@ pub(crate) async fn delete_row(session: &mut SessionState, target: &TargetTable,
     if target.table.triggers.is_empty() {
         return Ok(true);
     }
-    Ok(before_row(session, target, Event::Delete, Some(target.visible_of(old)), None).await?.is_some())
+    Ok(Box::pin(before_row(session, target, Event::Delete, Some(target.visible_of(old)), None)).await?.is_some())
 }
 
 async fn before_row(

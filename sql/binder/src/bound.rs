@@ -187,6 +187,8 @@ pub struct SimpleSelect {
     pub relation: Oid,
     /// The rows are in partitions of the relation.
     pub in_partitions: bool,
+    /// It has FOR UPDATE or the like, which [`Bound::locking`] describes.
+    pub is_locking: bool,
     pub filter: Option<Expr>,
     pub outputs: Vec<Expr>,
     /// ORDER BY over columns of the table: (place in the visible columns, descending, nulls first).

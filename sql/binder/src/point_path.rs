@@ -20,7 +20,7 @@ impl Binder<'_> {
     /// The query as a simple select, if it is one.
     pub(crate) fn simple_select(&self, query: &Query) -> Result<Option<SimpleSelect>> {
         let SetExpr::Select(select) = query.body.as_ref() else { return Ok(None) };
-        if query.with.is_some() || query.fetch.is_some() || !query.locks.is_empty() || !is_plain(select) {
+        if query.with.is_some() || query.fetch.is_some() || !is_plain(select) {
             return Ok(None);
         }
         let [item] = select.from.as_slice() else { return Ok(None) };
@@ -53,7 +53,8 @@ impl Binder<'_> {
         }
         let Ok([offset, limit]) = self.row_counts(query, &env) else { return Ok(None) };
         let in_partitions = info.tree.is_some();
-        Ok(Some(SimpleSelect { relation: info.oid, in_partitions, filter, outputs: values, order_by, limit, offset }))
+        let is_locking = !query.locks.is_empty();
+        Ok(Some(SimpleSelect { relation: info.oid, in_partitions, is_locking, filter, outputs: values, order_by, limit, offset }))
     }
 
     /// The place of the table's column that a name in ORDER BY means, if that sorts as its bytes in a key do: no locale has a say in it or in its fields.

@@ -65,7 +65,7 @@ impl Writer {
         match self {
             Self::Table(writer) => writer.add(session, visible).await.map(|_| ()),
             Self::View(view, count) => {
-                let taken = instead_of(session, view, Event::Insert, None, Some(visible)).await?;
+                let taken = Box::pin(instead_of(session, view, Event::Insert, None, Some(visible))).await?;
                 *count += u64::from(taken.is_some());
                 Ok(())
             }

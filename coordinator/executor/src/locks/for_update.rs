@@ -9,7 +9,6 @@
 //!
 //! Outside of a block the statement runs in a transaction of its own, which holds the locks until it ends.
 
-use crate::locks::called_locking::CalledLocking;
 use std::sync::Arc;
 
 use arrow::array::{Array, AsArray, BooleanArray, RecordBatch};
@@ -38,11 +37,12 @@ use schema::target_tree::TargetTree;
 use syntax::rewrite::row_lock::RowLockStrength;
 
 use crate::execute;
+use crate::locks::called_locking::CalledLocking;
 use crate::locks::lock_rows::lock_each_tree_row;
 use crate::prepared::Prepared;
 use crate::read::select::{run_plan, run_typed, statement_context};
 use crate::result::stream::collect_rows;
-use crate::result::{Rows, StatementResult};
+use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::SessionState;
 use crate::transaction_control::end_implicit;
 
@@ -125,6 +125,11 @@ async fn run(session: &mut SessionState, prepared: &Arc<Prepared>, parameters: &
             None => locked_rows(session, prepared, locking, parameters, &results).await?,
         };
         memory.grow(batches.iter().map(total_bytes).sum())?;
+        if let BoundStatement::Query { query, .. } = &prepared.bound.statement
+            && is_scan_of(&query.plan, results.len())
+        {
+            return as_result(prepared, batches);
+        }
         results.push(Arc::new(result_table(&plan, locking.types.len(), batches)?));
     }
     let mut statement = prepared.bound.statement.clone();
@@ -138,6 +143,15 @@ async fn run(session: &mut SessionState, prepared: &Arc<Prepared>, parameters: &
     let result = Box::pin(execute::execute_bound(session, &filled, parameters)).await;
     session.statement.locking = outer;
     result
+}
+
+/// The result of a statement that is nothing but its last locking query.
+fn as_result(prepared: &Prepared, batches: Vec<RecordBatch>) -> Result<StatementResult, Report> {
+    let (shown, mut rows): (Vec<usize>, _) = ((0..prepared.columns().len()).collect(), Spool::default());
+    for batch in batches.into_iter().filter(|batch| batch.num_rows() > 0) {
+        rows.push(batch.project(&shown).map_err(|error| query::errors::report(&error.into()))?)?;
+    }
+    Ok(StatementResult::Rows { columns: Arc::clone(prepared.columns()), rows: Rows::Batches(rows.into_stream()), tag: RowsTag::Select })
 }
 
 /// Carries out one locking query; `before` has the rows of those that have run. Gives its plan too.
@@ -164,6 +178,9 @@ fn fill(statement: &mut BoundStatement, results: &[Arc<MemTable>]) -> Result<(),
 
 /// The plan with the rows of the locking queries that have run in their places.
 fn filled(plan: LogicalPlan, results: &[Arc<MemTable>]) -> Result<LogicalPlan, Report> {
+    if results.is_empty() {
+        return Ok(plan);
+    }
     let fill = |node: LogicalPlan| -> Result<Transformed<LogicalPlan>, DataFusionError> {
         let LogicalPlan::TableScan(scan) = &node else { return Ok(Transformed::no(node)) };
         let source: &dyn std::any::Any = scan.source.as_ref();
@@ -362,7 +379,7 @@ fn not_negative(count: &Datum, clause: &str, state: SqlState) -> Result<Option<u
     usize::try_from(count).map(Some).map_err(|_| Report::new(state, format!("{clause} must not be negative")))
 }
 
-fn mode_of(strength: RowLockStrength) -> LockMode {
+pub(crate) fn mode_of(strength: RowLockStrength) -> LockMode {
     match strength {
         RowLockStrength::KeyShare => LockMode::ForKeyShare,
         RowLockStrength::Share => LockMode::ForShare,

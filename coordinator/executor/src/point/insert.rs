@@ -15,7 +15,7 @@ use query::row_expression::RowExpression;
 use rpc::worker_api::LockMode;
 use schema::privileges;
 use schema::target_table::TargetTable;
-use schema::write_set::WriteSet;
+use schema::write_set::{Refusal, RefusalKind, WriteSet};
 
 use crate::point::expression::{Here, PointExpression};
 use crate::point::planner::Planner;
@@ -123,8 +123,15 @@ impl PointInsert {
         self.target.add_insert(&mut writes, key.clone(), &stored)?;
         let wait = session.lock_wait();
         let may_buffer = session.statement.may_buffer && session.transaction.is_open() && !self.target.has_indexes();
-        let is_buffered = may_buffer && Box::pin(self.buffer(session, &key, &mut writes)).await?;
-        let refusal = if is_buffered { None } else { session.write(self.target.version, &mut writes, wait).await? };
+        let buffered = if may_buffer { Box::pin(self.buffer(session, &key, &mut writes)).await? } else { Buffered::No };
+        let refusal = match buffered {
+            Buffered::Yes => None,
+            Buffered::No => session.write(self.target.version, &mut writes, wait).await?,
+            Buffered::Duplicate => {
+                let kind = RefusalKind::Duplicate { constraint: self.target.key_constraint, existing: key.clone() };
+                Some(Refusal { relation: self.target.table.storage, key, row: None, kind })
+            }
+        };
         if let Some(refusal) = refusal {
             let state = session.state();
             let report = self.target.duplicate_error(&refusal, &state, session.settings.format());
@@ -133,12 +140,26 @@ impl PointInsert {
         Ok(Some(done("INSERT 0 1".to_owned(), prepared, self.returning.is_some(), returned)))
     }
 
-    /// Locks the key, and buffers the row if there is none. Otherwise the write finds out what is wrong.
-    async fn buffer(&self, session: &mut SessionState, key: &Bytes, writes: &mut WriteSet) -> Result<bool, Report> {
+    /// Locks the key, and buffers the row if there is none.
+    async fn buffer(&self, session: &mut SessionState, key: &Bytes, writes: &mut WriteSet) -> Result<Buffered, Report> {
         let (coordinator, lock) =
             (Arc::clone(&session.coordinator), RowLock { target: &self.target, key, wait: session.lock_wait(), admits: true });
-        let Some(transaction) = session.transaction.transaction(&coordinator).await? else { return Ok(false) };
+        let keeps_snapshot = session.transaction.snapshot().is_some();
+        let Some(transaction) = session.transaction.transaction(&coordinator).await? else { return Ok(Buffered::No) };
         let locked = lock.take(transaction, LockMode::ForUpdate).await?;
-        Ok(locked.is_admitted && locked.row.is_none() && transaction.buffer(self.target.version, writes))
+        Ok(match locked.row {
+            None if locked.is_admitted && transaction.buffer(self.target.version, writes) => Buffered::Yes,
+            // With a snapshot, the write decides between a duplicate and a serialization failure.
+            Some(_) if !keeps_snapshot => Buffered::Duplicate,
+            _ => Buffered::No,
+        })
     }
+}
+
+/// What has become of a row that was to be buffered.
+enum Buffered {
+    Yes,
+    No,
+    /// The lock has found a row of its key.
+    Duplicate,
 }

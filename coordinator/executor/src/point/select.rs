@@ -10,7 +10,6 @@ use common::types::SqlType;
 use query::row_expression::RowExpression;
 use schema::target_table::TargetTable;
 
-use crate::point::PointPlan;
 use crate::point::key::PointKey;
 use crate::point::planner::Planner;
 use crate::prepared::Prepared;
@@ -20,7 +19,7 @@ use crate::session::SessionState;
 /// `SELECT … WHERE key = …`.
 pub struct PointSelect {
     pub(super) key: PointKey,
-    outputs: Outputs,
+    pub(super) outputs: Outputs,
 }
 
 /// What a query shows of a stored row.
@@ -31,14 +30,14 @@ pub(crate) enum Outputs {
 }
 
 impl Planner<'_> {
-    pub(super) fn select(&self, select: &SimpleSelect, types: &[SqlType]) -> Result<Option<PointPlan>, Report> {
+    pub(super) fn select(&self, select: &SimpleSelect, types: &[SqlType]) -> Result<Option<PointSelect>, Report> {
         if select.limit.is_some() || select.offset.is_some() {
             return Ok(None);
         }
         let Some(target) = self.target(select.relation)? else { return Ok(None) };
         let Some(key) = self.key(&target, select.filter.as_ref())? else { return Ok(None) };
         let outputs = self.outputs(&target, select, types)?;
-        Ok(outputs.map(|outputs| PointPlan::Select(PointSelect { key, outputs })))
+        Ok(outputs.map(|outputs| PointSelect { key, outputs }))
     }
 
     /// What a query of these types shows; `None` when that depends on more than the row and the parameters.

@@ -131,7 +131,8 @@ impl RowWriter {
         let added = add_row(session, &self.targets, &mut self.row_ids, visible, &mut self.writes).await?;
         self.count += u64::from(added.is_some());
         if self.writes.bytes() >= WRITE_SET_BYTES_MAX {
-            self.send(session).await?;
+            // It is large, and this future is moved for each row.
+            Box::pin(self.send(session)).await?;
         }
         Ok(added)
     }
