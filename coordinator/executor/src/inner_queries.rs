@@ -22,11 +22,22 @@ pub(crate) async fn first_text(session: &mut SessionState, text: &str) -> Result
 
 /// All rows of a query, as values of these types.
 pub async fn rows_of(session: &mut SessionState, text: &str, types: &[SqlType]) -> Result<Vec<Vec<Datum>>, Report> {
+    rows_with(session, text, Vec::new(), types).await
+}
+
+/// The same for a query with parameters.
+pub(crate) async fn rows_with(
+    session: &mut SessionState,
+    text: &str,
+    parameters: Vec<(SqlType, Datum)>,
+    types: &[SqlType],
+) -> Result<Vec<Vec<Datum>>, Report> {
     let parsed = syntax::parse::parse_generated(text)?.into_iter().next().ok_or_else(|| Report::internal("no statement"))?;
+    let (declared, values) = parameters.into_iter().map(|(ty, value)| (Some(ty), value)).unzip();
     // What is looked up here is not shown to anybody.
-    let prepared = definer::prepare_as_server(session, &parsed, Vec::new())?;
+    let prepared = definer::prepare_as_server(session, &parsed, declared)?;
     let before = std::mem::replace(&mut session.wants_batches, true);
-    let result = execute::execute_inside(session, &prepared).await;
+    let result = execute::execute_inside_with(session, &prepared, values).await;
     session.wants_batches = before;
     match result? {
         StatementResult::Rows { rows: Rows::Batches(stream), .. } => collect_rows(stream, types, 1 << 20).await,

@@ -36,10 +36,14 @@ fn visible_detail(state: &CatalogState, role: Oid, prepared: &Prepared, error: &
     };
     let is_open = |relation: Oid| matches!(row_security(state, role, relation, None, true), Ok(None));
     match error.sqlstate {
-        SqlState::UNIQUE_VIOLATION => {
+        SqlState::UNIQUE_VIOLATION | SqlState::EXCLUSION_VIOLATION => {
             let names = detail.strip_prefix("Key (").and_then(|rest| rest.split_once(")=("))?.0.to_owned();
             let is_read = |name: &str| table.columns.iter().any(|column| column.name == name && reads(table.oid, column.attnum));
-            (is_open(table.oid) && names.split(", ").all(is_read)).then_some(detail)
+            let reads_all = !allowed(state, role, ObjectClass::Table, table.oid, Privileges::SELECT).is_empty();
+            match is_open(table.oid) && (names.split(", ").all(is_read) || (reads_all && error.sqlstate == SqlState::EXCLUSION_VIOLATION)) {
+                true => Some(detail),
+                false => (error.sqlstate == SqlState::EXCLUSION_VIOLATION).then(|| "Key conflicts with existing key.".to_owned()),
+            }
         }
         SqlState::FOREIGN_KEY_VIOLATION => {
             let key = table.foreign_keys.iter().find(|key| Some(&key.name) == error.constraint.as_ref());

@@ -150,7 +150,7 @@ pub async fn answering<T>(
     let mut answers = Answers::default();
     loop {
         let done = answers.during(|| step(session.settings.format()));
-        let Some(call) = answers.take_missing() else { return done };
+        let Some(call) = answers.take_missing()? else { return done };
         let result = Arc::clone(&session.hosts.routines).call(session, &call.0, call.1.clone()).await?;
         answers.add(call, result);
     }

@@ -1,7 +1,5 @@
 //! CREATE, ALTER, DROP and COMMENT ON EXTENSION. The code of all extensions is compiled in; the catalog says where their names are visible.
 
-use crate::permissions::privileges::must_own;
-use catalog::rebalance::planning::require_protocol;
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
@@ -23,7 +21,11 @@ use crate::dependency::extension_dependents;
 use crate::dependency::routine_dependents::Removals;
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::skipped_object;
+use crate::permissions::privileges::must_own;
 use crate::permissions::statement_checks::of_extension;
+
+/// The first version of the protocol whose nodes can read extensions and text search objects in the catalog.
+const FIRST_PROTOCOL: u32 = 5;
 
 pub(crate) async fn execute(session: &mut SessionState, statement: &ExtensionStatement) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
@@ -32,9 +34,9 @@ pub(crate) async fn execute(session: &mut SessionState, statement: &ExtensionSta
             Subject::Extension => changes(session, &around, statement).await?,
             Subject::Configuration | Subject::Dictionary => text_search::changes(session, &around, statement).await?,
         };
-        if !changes.is_empty() {
-            require_protocol(&around.state)
-                .map_err(|error| Report { message: format!("{} needs all nodes to run this release", statement.tag()), ..error })?;
+        if !changes.is_empty() && around.state.hosts().any(|worker| worker.protocol < FIRST_PROTOCOL && !worker.is_removed) {
+            let message = format!("{} needs all nodes to run this release", statement.tag());
+            return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint("Upgrade all nodes first."));
         }
         if changes.is_empty() || propose(session, around.state.version(), &changes).await?.is_some() {
             return Ok(StatementResult::Command(statement.tag()));
@@ -73,6 +75,11 @@ async fn changes(session: &mut SessionState, around: &DdlContext, statement: &Ex
         Action::SetSchema(schema) => {
             vec![Change::PutExtension(InstalledExtension { schema: schema_named(around, &folded(schema))?, ..*found })]
         }
+        Action::SetOptions(options) if let Some(version) = unknown_version(found.extension, options) => {
+            let own = found.extension.version();
+            let message = format!("extension \"{name}\" has no update path from version \"{own}\" to version \"{version}\"");
+            return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
         _ => {
             let message = format!("version \"{}\" of extension \"{name}\" is already installed", found.extension.version());
             session.notices.push(Report::new(SqlState::SUCCESSFUL_COMPLETION, message));
@@ -87,7 +94,15 @@ fn schema_named(around: &DdlContext, name: &str) -> Result<Oid, Report> {
     found.or((name == "pg_catalog").then_some(PG_CATALOG)).ok_or_else(missing)
 }
 
-/// Any version that is asked for gives the one that there is.
+/// The version that is asked for, unless it is the one that there is or an earlier one, which that stands in for.
+fn unknown_version(extension: Extension, options: &[NamedOption]) -> Option<String> {
+    let numbers =
+        |version: &str| version.split_once('.').and_then(|(major, minor)| Some((major.parse::<u32>().ok()?, minor.parse::<u32>().ok()?)));
+    let asked = options.iter().find(|option| option.0 == "version")?.1.join(".");
+    let is_known = numbers(&asked).zip(numbers(extension.version())).is_some_and(|(asked, own)| asked.0 == own.0 && asked.1 <= own.1);
+    (!is_known).then_some(asked)
+}
+
 async fn create(
     session: &mut SessionState,
     around: &DdlContext,
@@ -107,6 +122,10 @@ async fn create(
         Report::new(SqlState::FEATURE_NOT_SUPPORTED, format!("extension \"{name}\" is not available"))
             .with_hint("The extension must first be installed on the system where PostgreSQL is running.")
     })?;
+    if let Some(version) = unknown_version(extension, options) {
+        let message = format!("extension \"{name}\" has no installation script nor update path for version \"{version}\"");
+        return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
     of_extension(session, name, true)?;
     let schema = match options.iter().find(|option| option.0 == "schema") {
         Some((_, schema)) => schema_named(around, &schema.join("."))?,

@@ -4,7 +4,6 @@
 //! transactions whose rows may conflict, the later one waits for that lock and sees what the other has committed. Without an equality all writers
 //! of the table take one lock.
 
-use partition::hash::hash_of;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -15,16 +14,16 @@ use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use partition::hash::hash_of;
 use partition::key::{KeyColumn, KeySchema};
 use query::stored_expression::IndexedValues;
 use rpc::worker_api::LockMode;
 use schema::names::index_expression_text;
 use schema::target_table::TargetTable;
 use schema::write_set::RowEvent;
-use types::text::quoting::{quote_ident, quote_literal};
-use types::value::text_output::to_text;
+use types::text::quoting::quote_ident;
 
-use crate::inner_queries::rows_of;
+use crate::inner_queries::rows_with;
 use crate::locks::lock_rows::lock_keys;
 use crate::session::SessionState;
 
@@ -50,6 +49,13 @@ struct Element<'a> {
     operator: &'a str,
 }
 
+impl Element<'_> {
+    /// Whether it conflicts with a value.
+    fn compared(&self, value: &str) -> String {
+        format!("{} {} {value}", self.sql, self.operator)
+    }
+}
+
 /// The keys of two rows that conflict, as text.
 type Conflict = (String, String);
 
@@ -72,8 +78,8 @@ pub(crate) async fn keeps_out(
         let constraint = Constraint::new(session, target, definition)?;
         let Some(values) = constraint.values(row)? else { continue };
         constraint.lock(session, std::slice::from_ref(&values)).await?;
-        let conflicts = constraint.each(session, &values, |element, literal| format!("{} {} {literal}", element.sql, element.operator));
-        if newest(session, &format!("SELECT '', '' {} AND {conflicts} LIMIT 1", constraint.source)).await?.is_some() {
+        let query = format!("SELECT '', '' {} AND {} LIMIT 1", constraint.source, constraint.each(Element::compared));
+        if newest(session, &query, constraint.parameters(values)).await?.is_some() {
             return Ok(true);
         }
     }
@@ -101,7 +107,7 @@ pub(super) async fn check(
     } else {
         // The later row is the one that conflicts with an existing one.
         while let (None, Some(values)) = (&found, written.pop()) {
-            found = constraint.conflict_of(session, &values).await?;
+            found = constraint.conflict_of(session, values).await?;
         }
     }
     let Some((new, existing)) = found else { return Ok(()) };
@@ -119,9 +125,9 @@ pub async fn validate(session: &mut SessionState, table: Oid, index: Oid) -> Res
 }
 
 /// The first row of a query of two texts, in the newest state.
-async fn newest(session: &mut SessionState, query: &str) -> Result<Option<Conflict>, Report> {
+async fn newest(session: &mut SessionState, query: &str, parameters: Vec<(SqlType, Datum)>) -> Result<Option<Conflict>, Report> {
     let (snapshot, events) = (session.transaction.exchange_snapshot(None), std::mem::take(&mut session.statement.row_events));
-    let rows = rows_of(session, query, &[Scalar::Text.into(); 2]).await;
+    let rows = rows_with(session, query, parameters, &[Scalar::Text.into(); 2]).await;
     session.transaction.exchange_snapshot(snapshot);
     session.statement.row_events = events;
     Ok(match rows?.first().map(Vec::as_slice) {
@@ -171,24 +177,21 @@ impl<'a> Constraint<'a> {
         lock_keys(transaction, target.version, target.destination(), keys, LockMode::ForUpdate, wait).await.map(drop)
     }
 
-    /// A condition for each element and its value as a literal, which is read as a value of what it is compared with.
-    fn each(&self, session: &SessionState, values: &[Datum], condition: impl Fn(&Element<'_>, String) -> String) -> String {
-        let literal = |element: &Element<'_>, value| quote_literal(&to_text(value, element.ty, session.settings.format()));
-        self.elements
-            .iter()
-            .zip(values)
-            .map(|(element, value)| condition(element, literal(element, value)))
-            .collect::<Vec<_>>()
-            .join(" AND ")
+    /// A condition for each element and the parameter that has its value.
+    fn each(&self, condition: impl Fn(&Element<'a>, &str) -> String) -> String {
+        self.elements.iter().zip(1..).map(|(element, number)| condition(element, &format!("${number}"))).collect::<Vec<_>>().join(" AND ")
+    }
+
+    /// Values do not go into a query as text, which the session's settings may round.
+    fn parameters(&self, values: Vec<Datum>) -> Vec<(SqlType, Datum)> {
+        self.elements.iter().map(|element| element.ty.without_alias().without_typmod()).zip(values).collect()
     }
 
     /// A conflict of a row with these values, if such a row is still there. That the row conflicts with itself does not count.
-    async fn conflict_of(&self, session: &mut SessionState, values: &[Datum]) -> Result<Option<Conflict>, Report> {
-        let compared = |element: &Element<'_>, literal| format!("{} {} {literal}", element.sql, element.operator);
-        let equal =
-            self.each(session, values, |element, literal| if element.operator == "=" { compared(element, literal) } else { "true".into() });
-        let conflicts = self.each(session, values, compared);
-        let same = self.each(session, values, |element, literal| format!("concat({}) = {literal}", element.sql));
+    async fn conflict_of(&self, session: &mut SessionState, values: Vec<Datum>) -> Result<Option<Conflict>, Report> {
+        let equal = self.each(|element, value| if element.operator == "=" { element.compared(value) } else { "true".into() });
+        let conflicts = self.each(Element::compared);
+        let same = self.each(|element, value| format!("concat({}) = concat({value})", element.sql));
         let key = self.elements.iter().map(|element| element.sql.as_str()).collect::<Vec<_>>().join(", ");
         let query = format!(
             "SELECT min(k) FILTER (WHERE s), coalesce(min(k) FILTER (WHERE c AND NOT s), min(k)) \
@@ -196,7 +199,7 @@ impl<'a> Constraint<'a> {
              HAVING bool_or(s) AND count(*) FILTER (WHERE c) > coalesce(bool_or(s AND c), false)::int",
             self.source
         );
-        newest(session, &query).await
+        newest(session, &query, self.parameters(values)).await
     }
 
     /// Any conflict in the table.
@@ -223,7 +226,7 @@ impl<'a> Constraint<'a> {
                 format!("WITH r AS MATERIALIZED ({rows}) SELECT a.k, b.k FROM r a JOIN r b ON a.n > b.n AND {conflicts} LIMIT 1")
             }
         };
-        newest(session, &query).await
+        newest(session, &query, Vec::new()).await
     }
 
     fn violation(&self, message: String, (one, other): Conflict, called: &str) -> Report {
