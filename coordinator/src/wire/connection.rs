@@ -24,8 +24,9 @@ pub(super) const FLUSH_BYTES: usize = 64 << 10;
 const READ_BYTES: usize = 8 << 10;
 /// Capacity of the output that is kept.
 const KEPT_BYTES: usize = 2 * FLUSH_BYTES;
-/// What is read ahead while a statement runs, to notice a client that goes.
-const READ_AHEAD_BYTES_MAX: usize = 1 << 20;
+/// What is read ahead while a statement runs, to notice a client that goes. More would open the socket's window, and a client with a long pipeline
+/// would send all of it before it learns of an error.
+const READ_AHEAD_BYTES_MAX: usize = 64 << 10;
 /// The longest message of the kinds that carry statements or data, as in PostgreSQL.
 const LONG_MESSAGE_BYTES_MAX: usize = 0x3fff_ffff;
 /// The longest message of all other kinds, as in PostgreSQL.
