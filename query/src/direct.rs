@@ -29,7 +29,7 @@ enum Node {
     Input(usize),
     Constant(ScalarValue),
     Call(Box<Call>),
-    Cast(Box<Node>, DataType, CastOptions<'static>),
+    Cast(Box<Node>, DataType, Box<CastOptions<'static>>),
     Binary(Operator, Box<[Node; 2]>),
 }
 
@@ -75,7 +75,7 @@ impl Node {
             return Some(Self::Constant(literal.value().clone()));
         }
         if let Some(cast) = expr.downcast_ref::<CastExpr>() {
-            return Some(Self::Cast(Box::new(below(cast.expr())?), cast.cast_type().clone(), cast.cast_options().clone()));
+            return Some(Self::Cast(Box::new(below(cast.expr())?), cast.cast_type().clone(), Box::new(cast.cast_options().clone())));
         }
         if let Some(binary) = expr.downcast_ref::<BinaryExpr>() {
             let are_truths =
