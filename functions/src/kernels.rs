@@ -13,7 +13,7 @@ use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
 use types::error::ValueError;
 
 use crate::error::{Result, internal, raise};
-use crate::scalars::{native_of, of_native};
+use crate::large_values::scalars::{native_of, of_native};
 
 /// The value of a constant; `None` for NULL.
 fn single<T: ArrowPrimitiveType>(scalar: &ScalarValue) -> DataFusionResult<Option<T::Native>> {

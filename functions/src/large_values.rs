@@ -1,5 +1,7 @@
 //! Values of megabytes. One pass over such a value, if only to copy it, can take a second, so it is [`interrupt::detached`] from the statement.
 
+pub mod scalars;
+
 use common::columns::{array_from, cell};
 use common::datum::Datum;
 use common::error::SqlError;
@@ -50,7 +52,7 @@ pub fn column_of(value: &Datum, ty: SqlType) -> Result<ArrayRef, RowError> {
 pub fn into_datum(value: ColumnarValue, ty: SqlType) -> Result<Datum> {
     let is_large = has_large_value(&value);
     let read = move || match value {
-        ColumnarValue::Scalar(scalar) => crate::scalars::datum_of(&scalar, ty),
+        ColumnarValue::Scalar(scalar) => scalars::datum_of(&scalar, ty),
         ColumnarValue::Array(array) if array.is_empty() => Ok(Datum::Null),
         ColumnarValue::Array(array) => cell(&array, 0, ty).map_err(|error| DataFusionError::External(Box::new(error.report()))),
     };

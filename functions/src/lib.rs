@@ -12,8 +12,7 @@
 //! | [`typed_expr`], `literals`, [`collation`], `set_returning` | expressions with their SQL types and collations |
 //! | [`context`], [`routines`], [`user_casts`] | the session's settings and parameters, and its user-defined functions, operators and casts |
 //! | [`effects`] | which expressions may fail or have side effects |
-//! | [`scalars`] | single values between DataFusion's form and ours |
-//! | [`large_values`] | how a statement is interrupted while it computes with one huge value |
+//! | [`large_values`] | single values between DataFusion's form and ours, and how a statement is interrupted while it computes with one huge value |
 //! | `kernels`, [`sizes`], [`error`] | loops over columns, limits on the size of results, errors |
 //!
 //! Definitions do not depend on `resolve`. One that needs a cast or another operator asks the `definition::Resolver` that it is given.
@@ -41,7 +40,6 @@ mod literals;
 mod operators;
 pub mod resolve;
 pub mod routines;
-pub mod scalars;
 mod set_returning;
 pub mod sizes;
 pub mod typed_expr;

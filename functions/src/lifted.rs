@@ -31,9 +31,9 @@ use types::system::object_names;
 use crate::context::settings_of;
 use crate::definition::{Args, Body, Call, Definition, WaitFn};
 use crate::error::{internal, raise, raise_row};
+use crate::large_values::scalars::{datum_of, plain_scalar};
 use crate::large_values::{LARGE_BYTES, has_large_value};
 use crate::routines::Invocation;
-use crate::scalars::{datum_of, plain_scalar};
 use crate::sizes::ResultSize;
 
 /// What a call costs besides its rows, in [`interrupt::ticks`].

@@ -13,8 +13,8 @@ use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, Volatili
 
 use crate::context::ExprContext;
 use crate::error::{FunctionError, Result};
+use crate::large_values::scalars::{datum_of, plain_scalar};
 use crate::large_values::{column_of, into_scalar};
-use crate::scalars::{datum_of, plain_scalar};
 use crate::typed_expr::{DECIMAL128_DIGITS, DecimalForm, TypedExpr};
 
 /// A constant as DataFusion carries it, in the Arrow form of `ty`; for binding parameters.

@@ -19,8 +19,8 @@ use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext
 use datafusion::logical_expr::{ColumnarValue, Expr};
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use functions::context::{CatalogExtension, CatalogLookup, SessionSettings};
+use functions::large_values::scalars::fixed_scalar;
 use functions::large_values::{column_of, copied, into_datum};
-use functions::scalars::fixed_scalar;
 
 use crate::direct::{Direct, Inputs};
 

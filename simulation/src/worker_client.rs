@@ -13,8 +13,8 @@ use rpc::reads::{ReadRequest, ReadResponse, Span};
 use rpc::upkeep_api::{UpkeepReply, UpkeepRequest};
 use rpc::worker_api::{
     Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest,
-    LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadAt, StorageTask,
-    UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    LockTableRequest, LockedRow, Outcome, PartitionSize, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadAt, ReadContext,
+    StorageTask, UndoRequest, Vote, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
 
 use crate::network::{Link, Network};
@@ -67,8 +67,12 @@ impl Client {
         self.network.plant() == Some(plant)
     }
 
-    fn read_at(&self, at: ReadAt) -> ReadAt {
-        if self.has(Plant::SnapshotIgnored) { ReadAt::Newest } else { at }
+    /// A read would notice a restart too.
+    fn plant_in(&self, context: &mut ReadContext) {
+        context.is_known = self.is_known(context.is_known);
+        if self.has(Plant::SnapshotIgnored) {
+            context.at = ReadAt::Newest;
+        }
     }
 
     fn is_known(&self, is_known: bool) -> bool {
@@ -79,22 +83,22 @@ impl Client {
 #[async_trait]
 impl WorkerApi for Client {
     async fn get(&self, mut request: GetRequest) -> Answer<Vec<Option<FoundRow>>> {
-        request.context.at = self.read_at(request.context.at);
+        self.plant_in(&mut request.context);
         self.call("get", |worker| async move { worker.get(request).await }).await
     }
 
     async fn range(&self, mut request: RangeRequest) -> Answer<RangeResponse> {
-        request.context.at = self.read_at(request.context.at);
+        self.plant_in(&mut request.context);
         self.call("range", |worker| async move { worker.range(request).await }).await
     }
 
     async fn read(&self, mut request: ReadRequest) -> Answer<ReadResponse> {
-        request.context.at = self.read_at(request.context.at);
+        self.plant_in(&mut request.context);
         self.call("read", |worker| async move { worker.read(request).await }).await
     }
 
     async fn fragment(&self, mut request: FragmentRequest) -> Answer<BatchStream> {
-        request.context.at = self.read_at(request.context.at);
+        self.plant_in(&mut request.context);
         let (network, link) = (Arc::clone(&self.network), self.link);
         self.call("fragment", move |worker| async move { Ok(network.stream(link, worker.fragment(request).await?)) }).await
     }
