@@ -41,6 +41,8 @@ pub(crate) enum Climate {
     Any,
     /// Nodes die often.
     Restarts,
+    /// Nodes restart while clients think between the statements of a transaction.
+    Thinking,
     /// Messages are slow, and clients go away.
     Vanishing,
     /// Syncs fail often.
@@ -89,6 +91,7 @@ impl Chance {
                 Weather { delay_ms_max: any.delay_ms_max.min(3), disk_ms_max: any.disk_ms_max.min(2), ..Weather::default() }
             }
             Climate::Restarts => Weather { crash_per_million: 4_000, crash_every_ms: 1_500, disk_death_per_million: 3_000, ..any },
+            Climate::Thinking => Weather { crash_every_ms: 1_500, delay_ms_max: any.delay_ms_max, ..Weather::default() },
             Climate::FailingSyncs => Weather { sync_error_per_million: 50_000, ..any },
             Climate::Vanishing => Weather {
                 slow_permille: 10,

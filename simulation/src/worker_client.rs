@@ -75,6 +75,7 @@ impl Client {
         }
     }
 
+    /// A request's claim that the worker knows its transaction, or has admitted its writes.
     fn is_known(&self, is_known: bool) -> bool {
         is_known && !self.has(Plant::RestartUnnoticed)
     }
@@ -157,6 +158,7 @@ impl WorkerApi for Client {
 
     async fn write(&self, mut request: WriteRequest) -> Answer<WriteResponse> {
         request.is_known = self.is_known(request.is_known);
+        request.is_admitted = self.is_known(request.is_admitted);
         if self.has(Plant::KeptAliveForever) {
             self.registry.keep_alive_forever(self.link.to, request.transaction);
         }
@@ -179,6 +181,7 @@ impl WorkerApi for Client {
 
     async fn prepare(&self, mut request: PrepareRequest) -> Answer<PrepareResponse> {
         request.is_known = self.is_known(request.is_known);
+        request.is_admitted = self.is_known(request.is_admitted);
         request.validation = request.validation.filter(|_| !self.has(Plant::ValidationDropped));
         let is_decided_early = self.has(Plant::DecidedEarly);
         let transaction = request.transaction;

@@ -61,6 +61,8 @@ pub(crate) struct Plan {
     pub(crate) transactions: u64,
     /// Before each transaction.
     pub(crate) pause_ms_max: u64,
+    /// After each step of a transaction.
+    pub(crate) think_ms_max: Option<u64>,
     /// `None`: each transaction has its own.
     pub(crate) level: Option<Level>,
     /// Whether there are statements whose plan is made each time, which takes longer than all the rest.
@@ -77,6 +79,7 @@ impl Plan {
             clients: 2 + chance.below(4),
             transactions: 2 + chance.below(5),
             pause_ms_max: 200,
+            think_ms_max: (climate == Climate::Thinking).then_some(3_000),
             has_plans: chance.permille(100),
             has_counters: chance.permille(100),
             keys: *chance.pick(&[2, 3, 6]),
@@ -196,6 +199,9 @@ impl Client {
                         Next::Broken => return None,
                     }
                 }
+            }
+            if let Some(think_ms_max) = self.plan.think_ms_max {
+                tokio::time::sleep(self.chance().millis(think_ms_max)).await;
             }
         }
         self.finish(connection, record).await

@@ -82,7 +82,8 @@ fn a_vote_that_is_denied_is_found() {
 
 #[test]
 fn a_restart_that_nobody_notices_is_found() {
-    finds("restart-unnoticed", "restarts");
+    passes("--seeds 30 --climate thinking");
+    finds("restart-unnoticed", "thinking");
 }
 
 #[test]
