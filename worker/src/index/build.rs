@@ -77,7 +77,7 @@ enum Source {
     Rows(Vec<Bytes>),
 }
 
-/// Entries whose rows are locked.
+/// Entries whose rows cannot change until they are written.
 #[derive(Default)]
 struct Chunk {
     /// With the versions of their rows.
