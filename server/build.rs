@@ -11,7 +11,7 @@ const OPTIONS: [&str; 2] = ["-Wl,--icf=all", "-Wl,-z,pack-relative-relocs"];
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
-    let is_release = env::var("DEBUG").is_ok_and(|debug| debug == "false");
+    let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
     if is_release && env::var("HOST") == env::var("TARGET") {
         for option in OPTIONS.into_iter().filter(|option| works(option).unwrap_or(false)) {
             println!("cargo::rustc-link-arg-bins={option}");
